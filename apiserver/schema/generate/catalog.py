@@ -221,7 +221,7 @@ class Catalog:
         flags += "n" if name in TELLS_EMPTY.get(self.definition(owner), []) else ""
         flags += "p" if pointer else ""
         optional = "optional" in field.markers or "omitempty" in options or "omitzero" in options
-        required = not optional
+        required = "required" in field.markers or not optional
         if schema is not None and required != (name in published.get("required", [])):
             self.notes.append("%s.%s: required differs" % (self.definition(owner), name))
             required = name in published.get("required", [])

@@ -20,6 +20,7 @@ SOURCES = [
     "staging/src/k8s.io/client-go/features/known_features.go",
     "staging/src/k8s.io/component-base/logs/api/v1/kube_features.go",
     "staging/src/k8s.io/component-base/metrics/features/kube_features.go",
+    "staging/src/k8s.io/controller-manager/pkg/features/kube_features.go",
 ]
 NAME = re.compile(r'^\s*(\w+)\s+(?:featuregate\.)?Feature\s*=\s*"(\w+)"', re.MULTILINE)
 HISTORY = re.compile(r"^\s*(?:\w+\.)?(\w+): +\{\n((?:\s*\{Version:.*\n)+)", re.MULTILINE)

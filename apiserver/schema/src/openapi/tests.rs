@@ -459,7 +459,7 @@ fn definitions_follow_the_release() {
         let document = Builder::new(&resources, Features::defaults(Release::new(minor))).v2(Encoding::Json);
         serde_json::from_slice::<Value>(&document).unwrap()
     });
-    assert_eq!([&old["info"]["version"], &new["info"]["version"]], [&json!("v1.36.2"), &json!("v1.37.0")]);
+    assert_eq!([&old["info"]["version"], &new["info"]["version"]], [&json!("v1.36.2"), &json!("v1.37.4")]);
 
     let both = |definition: &str, pointer: &str| {
         [&old, &new].map(|document| {
