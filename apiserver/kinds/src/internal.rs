@@ -49,7 +49,8 @@ enum GoType {
 
 static TYPES: LazyLock<HashMap<&'static str, GoStruct>> = LazyLock::new(|| parse(include_str!("internal/types.txt")));
 
-/// Renders `object` as `json.Marshal` would render the internal type `name`, or `null` if it is unset.
+/// Renders `object` as `json.Marshal` would render the internal type `name`, or `null` if it is unset. The type is that
+/// of [`Release::BASELINE`].
 pub fn render(name: &'static str, object: &Value) -> String {
     render_in(Release::BASELINE, name, object)
 }
@@ -61,10 +62,15 @@ pub fn render_in(release: Release, name: &'static str, object: &Value) -> String
 
 /// Like [`render`], for a struct that is not behind a pointer, and so has zero values if it is unset.
 pub fn render_struct(name: &'static str, object: &Value) -> String {
+    render_struct_in(Release::BASELINE, name, object)
+}
+
+/// Like [`render_struct`], for a type whose fields depend on the release.
+pub fn render_struct_in(release: Release, name: &'static str, object: &Value) -> String {
     if object.is_null() {
-        render(name, &kuorum_schema::json!({}))
+        render_in(release, name, &kuorum_schema::json!({}))
     } else {
-        render(name, object)
+        render_in(release, name, object)
     }
 }
 
@@ -380,6 +386,21 @@ mod tests {
     }
 
     #[test]
+    fn host_namespaces_leave_the_security_context_in_1_37() {
+        let spec = json!({"hostPID": true, "securityContext": {}, "serviceAccount": "a"});
+        let [old, new] = [36, 37].map(|minor| render_in(Release::new(minor), "PodSpec", &spec));
+        assert!(old.contains(r#""NodeName":"","SecurityContext":{"HostNetwork":false,"HostPID":true,"#), "{old}");
+        assert!(!old.contains("DeprecatedServiceAccount"), "{old}");
+        for part in [
+            r#""ServiceAccountName":"","DeprecatedServiceAccount":"a","#,
+            r#""NodeName":"","HostNetwork":false,"HostPID":true,"#,
+            r#""SecurityContext":{"SELinuxOptions":null,"#,
+        ] {
+            assert!(new.contains(part), "{part}: {new}");
+        }
+    }
+
+    #[test]
     fn indentation_matches_go() {
         let port = json!({"containerPort": 80, "name": "http"});
         assert_eq!(
@@ -496,13 +517,6 @@ mod tests {
             "PersistentVolumeSource.storageClassName",
             "PersistentVolumeSource.volumeAttributesClassName",
             "PersistentVolumeSource.volumeMode",
-            // These are in the internal security context, except for the `serviceAccount` alias.
-            "PodSpec.hostIPC",
-            "PodSpec.hostNetwork",
-            "PodSpec.hostPID",
-            "PodSpec.hostUsers",
-            "PodSpec.serviceAccount",
-            "PodSpec.shareProcessNamespace",
             // Rendered through `@metadata`.
             "PersistentVolumeClaimTemplate.metadata",
         ];

@@ -30,7 +30,6 @@ const ERRORS: &[ErrorRow] = &[
     (36, "autoscaling", r"^(spec\.maxReplicas: .*) or equal to 1$", "$1 0", None),
     (36, "batch", r"^(status\.startTime): .* unsuspended job once set$", "$1: Required value: startTime cannot be removed for unsuspended job", Some(Required)),
     (36, "node.k8s.io", "^handler: Required value$", EMPTY_HANDLER, Some(Invalid)),
-    (36, "resource.k8s.io", r#","(?:Int|Bool|String|Version)Values":null"#, "", None),
     (36, "storage.k8s.io", "^(parameters|provisioner|reclaimPolicy): .* field is immutable$", "$1: Forbidden: updates to $1 are forbidden.", Some(Forbidden)),
     (35, "*", "a valid label key (must consist)", "a qualified name $1", None),
     (35, "*", "(must be no more than (?:63|253)) bytes", "$1 characters", None),

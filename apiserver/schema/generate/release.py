@@ -10,8 +10,10 @@ from pathlib import Path
 
 import changes
 import columns
+import descriptions
 import gates
 import history
+import layouts
 
 HERE = Path(__file__).resolve().parent
 REPOSITORY = "https://github.com/kubernetes/kubernetes"
@@ -42,7 +44,7 @@ def clone(version: str, into: Path) -> Path:
         into,
     )
     directories = [*(f"{STAGING}/{module}" for module in MODULES), *(Path(source).parent for source in gates.SOURCES)]
-    run("git", "-C", into, "sparse-checkout", "set", columns.PRINTERS, OPENAPI.parent, *directories)
+    run("git", "-C", into, "sparse-checkout", "set", columns.PRINTERS, OPENAPI.parent, *layouts.SOURCES, *directories)
     return into
 
 

@@ -338,6 +338,18 @@ fn a_template_with_sys_admin_may_later_forbid_escalation() {
 }
 
 #[test]
+fn errors_show_the_internal_structs_of_the_release() {
+    let bundle = json!({"name": "a", "signerName": "a.io/b", "path": "p"});
+    let sent = pod(json!({"volumes": [{"name": "v", "projected": {"sources": [{"clusterTrustBundle": bundle}]}}]}));
+    for (features, end) in releases().into_iter().zip([r#""Path":"p"}"#, r#""Path":"p","User":null}"#]) {
+        let features = features
+            .with(Gate::ClusterTrustBundle, true)
+            .with(Gate::ClusterTrustBundleProjection, true);
+        assert_rejected(create(&sent, features), end);
+    }
+}
+
+#[test]
 fn max_unavailable_is_dropped_or_defaulted_and_validated() {
     let [off, on] = positions(Gate::MaxUnavailableStatefulSet);
     let with = |value: Value| stateful_set(json!({"updateStrategy": {"rollingUpdate": {"maxUnavailable": value}}}));

@@ -71,7 +71,10 @@ pub fn validate(attribute: &DeviceAttribute, features: Features, path: &Path, er
     {
         0 => errors.push(FieldError::invalid(path, &"".into(), detail)),
         1 => {}
-        _ => errors.push(FieldError::invalid_rendered(path, &internal::render("DeviceAttribute", attribute), detail)),
+        _ => {
+            let rendered = internal::render_in(features.release(), "DeviceAttribute", attribute);
+            errors.push(FieldError::invalid_rendered(path, &rendered, detail));
+        }
     }
 }
 

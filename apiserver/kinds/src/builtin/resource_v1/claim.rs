@@ -48,7 +48,7 @@ pub const TEMPLATE: Hooks<ResourceClaimTemplate> = Hooks {
         Some(_) => Errors::new(),
     }),
     validate_create: Some(|template, context| validate::validate_template(template, context.features)),
-    validate_update: Some(|new, old, _| validate_template_update(new, old)),
+    validate_update: Some(validate_template_update),
     table: Some(table::name_and_age()),
     update_passes: &[Pass::MetadataCreate, Pass::ObjectCreate, Pass::MetadataUpdate],
     ..Hooks::NONE
@@ -178,11 +178,12 @@ fn default_device_request(request: &mut ExactDeviceRequest) {
 }
 
 /// The spec is immutable, because pods may already use it. Upstream: `ValidateResourceClaimTemplateUpdate`.
-fn validate_template_update(new: &ResourceClaimTemplate, old: &ResourceClaimTemplate) -> Errors {
+fn validate_template_update(new: &ResourceClaimTemplate, old: &ResourceClaimTemplate, context: &Context) -> Errors {
     validate_spec_unchanged(
         "ResourceClaimTemplateSpec",
         ResourceClaimTemplateSpec::of(new.as_sent(ResourceClaimTemplate::SPEC)),
         old.spec(),
+        context,
     )
 }
 
@@ -191,14 +192,20 @@ fn validate_claim_update(new: &ResourceClaim, old: &ResourceClaim, context: &Con
     if context.subresource == "status" {
         return claim_status::validate(new, old, context);
     }
-    validate_spec_unchanged("ResourceClaimSpec", ResourceClaimSpec::of(new.as_sent(ResourceClaim::SPEC)), old.spec())
+    validate_spec_unchanged(
+        "ResourceClaimSpec",
+        ResourceClaimSpec::of(new.as_sent(ResourceClaim::SPEC)),
+        old.spec(),
+        context,
+    )
 }
 
-fn validate_spec_unchanged<T: Struct>(kind: &'static str, spec: &T, old: &T) -> Errors {
+fn validate_spec_unchanged<T: Struct>(kind: &'static str, spec: &T, old: &T, context: &Context) -> Errors {
     if equal(spec, old) {
         return Errors::new();
     }
-    FieldError::invalid_rendered("spec", &crate::internal::render_struct(kind, spec), "field is immutable").into()
+    let rendered = crate::internal::render_struct_in(context.features.release(), kind, spec);
+    FieldError::invalid_rendered("spec", &rendered, "field is immutable").into()
 }
 
 fn prepare_update(new: &mut ResourceClaim, old: &ResourceClaim, context: &Context) {

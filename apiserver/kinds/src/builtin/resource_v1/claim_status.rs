@@ -76,7 +76,7 @@ pub fn validate(new: &ResourceClaim, old: &ResourceClaim, context: &Context) -> 
     let field_path = path.child(ResourceClaimStatus::ALLOCATION);
     if before.is_object() && allocation.is_object() {
         if !equal(allocation, before) {
-            let rendered = crate::internal::render("AllocationResult", allocation);
+            let rendered = crate::internal::render_in(context.features.release(), "AllocationResult", allocation);
             errors.push(FieldError::invalid_rendered(field_path, &rendered, "field is immutable"));
         }
     } else if allocation.is_object() {

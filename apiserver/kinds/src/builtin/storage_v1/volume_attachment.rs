@@ -175,7 +175,7 @@ fn validate_update(new: &VolumeAttachment, old: &VolumeAttachment, features: Fea
 
     let spec = new.spec();
     if !equal(spec, old.spec()) {
-        let rendered = crate::internal::render_struct("VolumeAttachmentSpec", spec);
+        let rendered = crate::internal::render_struct_in(features.release(), "VolumeAttachmentSpec", spec);
         errors.push(FieldError::invalid_rendered(Path::root(VolumeAttachment::SPEC), &rendered, "field is immutable"));
     }
     errors

@@ -18,6 +18,7 @@ use kuorum_schema::api::core_v1::{
     VsphereVirtualDiskVolumeSource,
 };
 use kuorum_schema::api::meta_v1::ObjectMeta;
+use kuorum_schema::features::Release;
 use kuorum_schema::names;
 use kuorum_schema::patch::gofmt::quote;
 use kuorum_schema::value::Name;
@@ -30,13 +31,14 @@ use crate::pod_template::claim_spec;
 use crate::pod_template::resources::parse_quantity;
 use crate::validators::{invalid_each, optional_one_of, required, required_one_of};
 
-/// The rules for volumes that depend on the old object.
+/// The rules for volumes that depend on the old object or the release.
 #[derive(Clone, Copy)]
 pub struct Rules {
     /// Whether an image volume must have a reference.
     requires_image: bool,
     /// Whether the path of a projected token may lead out of its volume.
     any_token_path: bool,
+    release: Release,
 }
 
 impl Rules {
@@ -50,6 +52,7 @@ impl Rules {
                 .iter()
                 .map(Volume::projected)
                 .any(files::has_invalid_token_path),
+            release: options.features.release(),
         }
     }
 }
@@ -151,7 +154,7 @@ fn validate_sources(volume: &Volume, pod: &str, rules: Rules, path: &Path, error
             }
 
             match key {
-                Volume::PROJECTED => files::validate_projected(volume.projected(), rules.any_token_path, &path, errors),
+                Volume::PROJECTED => files::validate_projected(volume.projected(), rules, &path, errors),
                 _ => validate_source(key, volume, &path, errors),
             }
         }

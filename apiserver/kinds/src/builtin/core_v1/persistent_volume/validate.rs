@@ -353,10 +353,8 @@ fn validate_immutable_fields(new: &PersistentVolume, old: &PersistentVolume, fea
     }
 
     if SOURCES.iter().any(|(source, _)| !equal_field(after, before, *source)) {
-        let changes = diff::unified(
-            &internal::render_indented("PersistentVolumeSource", before),
-            &internal::render_indented("PersistentVolumeSource", after),
-        );
+        let render = |spec: &Spec| internal::render_indented_in(features.release(), "PersistentVolumeSource", spec);
+        let changes = diff::unified(&render(before), &render(after));
         let detail = format!("spec.persistentvolumesource is immutable after creation\n{changes}");
         errors.push(FieldError::forbidden("spec.persistentvolumesource", &detail));
     }

@@ -6,9 +6,11 @@ use kuorum_schema::api::core_v1::{
     ClusterTrustBundleProjection, DownwardAPIVolumeFile, DownwardAPIVolumeSource, KeyToPath, PodCertificateProjection,
     ProjectedVolumeSource, SecretProjection, SecretVolumeSource, ServiceAccountTokenProjection, VolumeProjection,
 };
+use kuorum_schema::features::Release;
 use kuorum_schema::names;
 
 use super::super::env;
+use super::Rules;
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
 use crate::signers;
@@ -127,7 +129,7 @@ pub fn validate_downward_api(source: &DownwardAPIVolumeSource, path: &Path, erro
 
 /// Requires one type per projection and distinct file paths. Upstream: `validateProjectedVolumeSource`,
 /// `validateProjectionSources`.
-pub fn validate_projected(source: &ProjectedVolumeSource, any_token_path: bool, path: &Path, errors: &mut Errors) {
+pub fn validate_projected(source: &ProjectedVolumeSource, rules: Rules, path: &Path, errors: &mut Errors) {
     validate_file_mode(source.default_mode(), path.child(ProjectedVolumeSource::DEFAULT_MODE), errors);
     validate_owner(source.default_user(), path.child(ProjectedVolumeSource::DEFAULT_USER), errors);
     let mut paths: HashSet<&str> = HashSet::new();
@@ -167,14 +169,14 @@ pub fn validate_projected(source: &ProjectedVolumeSource, any_token_path: bool, 
                     }
                 }
                 VolumeProjection::SERVICE_ACCOUNT_TOKEN => {
-                    validate_token(part.service_account_token(), any_token_path, &projection_path, path, errors)
+                    validate_token(part.service_account_token(), rules.any_token_path, &projection_path, path, errors)
                 }
                 VolumeProjection::POD_CERTIFICATE => {
                     validate_certificate(part.pod_certificate(), &projection_path, errors);
                     validate_certificate_files(part.pod_certificate(), &mut paths, &projection_path, path, errors);
                 }
                 _ => {
-                    validate_trust_bundle(part.cluster_trust_bundle(), &projection_path, errors);
+                    validate_trust_bundle(part.cluster_trust_bundle(), rules.release, &projection_path, errors);
                     let file_path = part.cluster_trust_bundle().path();
                     if !paths.insert(file_path) {
                         errors.push(FieldError::invalid(path, &file_path.into(), "conflicting duplicate paths"));
@@ -202,11 +204,11 @@ fn reserve_path<'a>(
 }
 
 /// Validates a trust bundle projection, which selects by name or by signer and labels.
-fn validate_trust_bundle(source: &ClusterTrustBundleProjection, path: &Path, errors: &mut Errors) {
+fn validate_trust_bundle(source: &ClusterTrustBundleProjection, release: Release, path: &Path, errors: &mut Errors) {
     let selector = source.label_selector();
     match (source.name(), source.signer_name()) {
         (Some(_), Some(_)) => {
-            let rendered = internal::render("ClusterTrustBundleProjection", source);
+            let rendered = internal::render_in(release, "ClusterTrustBundleProjection", source);
             errors.push(FieldError::invalid_rendered(path, &rendered, "only one of name and signerName may be used"));
         }
         (Some(name), None) => {
