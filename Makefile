@@ -114,7 +114,7 @@ fix: setup-build ## Format the code and apply clippy's automatic fixes
 	cargo clippy --release --workspace --all-targets --features kuorum-tests/e2e,kuorum-fuzz/targets --fix --allow-dirty --allow-staged
 
 .PHONY: docs
-docs: setup-build ## Regenerate docs/reference (flags, ctl, metrics) and the catalog's descriptions
+docs: setup-build ## Regenerate docs/reference (flags, ctl, metrics)
 	KUORUM_UPDATE_DOCS=1 deploy/scripts/test $(if $(DEBUG),--debug) _are_current
 
 .PHONY: oracle

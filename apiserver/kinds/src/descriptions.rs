@@ -1,7 +1,7 @@
-//! Descriptions of the table columns that mirror API fields, loaded once from the catalog.
+//! Descriptions of the table columns that mirror API fields, loaded once for each release from the catalog.
 
 use std::collections::HashMap;
-use std::sync::LazyLock;
+use std::sync::{LazyLock, OnceLock};
 
 use kuorum_schema::features::Release;
 use kuorum_schema::openapi;
@@ -13,7 +13,13 @@ use crate::table::{self, Column, ColumnDefinition, Doc};
 /// The suffix that OpenAPI adds to an enum's description and tables omit.
 const ENUM_LIST: &str = "\n\nPossible enum values:";
 
-static TEXTS: LazyLock<HashMap<(&'static str, &'static str), String>> = LazyLock::new(|| {
+/// The descriptions by definition and field.
+type Texts = HashMap<(&'static str, &'static str), String>;
+
+static TEXTS: LazyLock<HashMap<Release, OnceLock<Texts>>> =
+    LazyLock::new(|| Release::all().map(|release| (release, OnceLock::new())).collect());
+
+fn load(release: Release) -> Texts {
     let printers = GROUP_VERSIONS
         .iter()
         .flat_map(|gv| gv.kinds)
@@ -31,14 +37,19 @@ static TEXTS: LazyLock<HashMap<(&'static str, &'static str), String>> = LazyLock
     fields.sort_unstable();
     fields.dedup();
 
-    let texts = openapi::field_descriptions(&fields);
+    let texts = openapi::field_descriptions(release, &fields);
     let plain = |text: String| text.split(ENUM_LIST).next().unwrap_or("").to_owned();
     fields
         .into_iter()
         .zip(texts)
         .filter_map(|(field, text)| Some((field, plain(text?))))
         .collect()
-});
+}
+
+fn of_field(release: Release, definition: &'static str, field: &'static str) -> Option<&'static str> {
+    let texts = TEXTS.get(&release)?.get_or_init(|| load(release));
+    texts.get(&(definition, field)).map(String::as_str)
+}
 
 /// Returns the description of a column. It is empty if the column refers to a field that has none.
 pub fn of(column: &Column, release: Release) -> &'static str {
@@ -46,7 +57,8 @@ pub fn of(column: &Column, release: Release) -> &'static str {
         Doc::Reworded { before, since, .. } if release < since => before,
         Doc::Text(text) | Doc::Reworded { after: text, .. } => text,
         Doc::Field(definition, field) => openapi::column_description(release, definition, field)
-            .unwrap_or_else(|| TEXTS.get(&(definition, field)).map_or("", String::as_str)),
+            .or_else(|| of_field(release, definition, field))
+            .unwrap_or_default(),
     }
 }
 
@@ -74,6 +86,16 @@ mod tests {
             let [old, new] = [35, 36].map(|minor| of(&column, Release::new(minor)));
             assert!(!old.is_empty() && !new.is_empty());
             assert_eq!(old != new, differs, "{old}");
+        }
+    }
+
+    #[test]
+    fn every_column_of_the_latest_release_is_described() {
+        let kinds = GROUP_VERSIONS.iter().flat_map(|gv| gv.kinds);
+        for kind in kinds.filter(|kind| kind.exists_in(Release::LATEST)) {
+            for column in kind.hooks.table.iter().flat_map(|printer| printer.columns) {
+                assert!(!of(column, Release::LATEST).is_empty(), "{} {}", kind.kind, column.name);
+            }
         }
     }
 }

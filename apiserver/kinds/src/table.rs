@@ -31,7 +31,8 @@ pub enum Doc {
     Text(&'static str),
     /// A literal description that a release changed.
     Reworded { before: &'static str, since: Release, after: &'static str },
-    /// The description of a field of a published type: `("io.k8s.api.core.v1.ServiceSpec", "type")`.
+    /// The description of a field of a published type: `("io.k8s.api.core.v1.ServiceSpec", "type")`. The empty
+    /// field is the type itself.
     Field(&'static str, &'static str),
 }
 

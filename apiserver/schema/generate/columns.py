@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Writes a release's part of ../catalog/columns.json: the field descriptions that its table columns show.
 
-Only those that differ from descriptions.json are kept. Before 1.36, many columns show the description of a beta version
-that is no longer served. No OpenAPI document has those, so they are read from the Go module k8s.io/api.
+Only those that differ from the type's newest version in descriptions.json are kept. Before 1.36, many columns show the
+description of a beta version that is no longer served, so they are read from the Go module k8s.io/api.
 """
 
 import argparse
@@ -11,11 +11,10 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
-CATALOG = Path(__file__).resolve().parent.parent / "catalog"
-TABLE = CATALOG / "columns.json"
+import descriptions
+
+TABLE = Path(__file__).resolve().parent.parent / "catalog/columns.json"
 PRINTERS = "pkg/printers/internalversion"
-# The minor version of the release that descriptions.json describes.
-DESCRIBED_MINOR = 36
 # The columns of these types have the same text in every release that serves them.
 UNCHANGED = ("CertificateSigningRequest", "ClusterRoleBinding", "RoleBinding")
 
@@ -32,13 +31,17 @@ def shown(checkout: Path) -> Iterator[tuple[str, str, str]]:
                 yield name, field, json.loads(text[1])
 
 
+def maturity(definition: str) -> tuple[bool, str]:
+    """Sorts the versions of a type from alpha to stable."""
+    version = definition.split(".")[-2]
+    return version[1:].isdigit(), version
+
+
 def update(checkout: Path, release: str) -> None:
-    # Of the stable versions of a type, the latest sorts last. A StorageVersion has none.
-    described = {
-        definition.rpartition(".")[2]: texts
-        for definition, texts in json.loads((CATALOG / "descriptions.json").read_text()).items()
-        if re.search(r"(?<!events)\.v\d+\.|\.apiserverinternal\.", definition)
-    }
+    texts = descriptions.of_release(release)
+    # The table of Events has the descriptions of the core group.
+    definitions = sorted((definition for definition in texts if ".events." not in definition), key=maturity)
+    described = {definition.rpartition(".")[2]: texts[definition] for definition in definitions}
     table = json.loads(TABLE.read_text())
     table[release] = {
         f"{name}.{field}": text

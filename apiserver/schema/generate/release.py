@@ -88,9 +88,11 @@ def main() -> None:
         # The columns of gates.tsv tell history.py which releases there are.
         gates.TABLE.write_text(gates.update(gates.TABLE.read_text(), checkout, patch))
         history.TYPES.write_text(history.merge(history.TYPES.read_text(), {release: (work / "types.tsv").read_text()}))
-        if gates.minor(release) < columns.DESCRIBED_MINOR:
-            columns.update(checkout, release)
+        descriptions.update()
+        columns.update(checkout, release)
         print(report(release))
+        if outdated := list(layouts.differences(checkout, release)):
+            print(f"Changed internal structs ({len(outdated)})", *outdated, sep="\n  ")
         if release == history.supported()[-1]:
             for generator in ("old_versions.py", "validation_tags.py"):
                 run(sys.executable, HERE / generator, "--go", checkout / STAGING)

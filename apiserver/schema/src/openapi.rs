@@ -81,8 +81,8 @@ pub struct Subresource {
 /// Returns the description of each `(definition, field)` of a built-in type, in input order.
 ///
 /// Each call decompresses all descriptions, so batch the lookups and cache the result.
-pub fn field_descriptions(fields: &[(&str, &str)]) -> Vec<Option<String>> {
-    let all = descriptions::Descriptions::decompress();
+pub fn field_descriptions(release: Release, fields: &[(&str, &str)]) -> Vec<Option<String>> {
+    let all = descriptions::Descriptions::decompress(release);
     fields
         .iter()
         .map(|(definition, field)| all.field(definition, field).map(str::to_owned))

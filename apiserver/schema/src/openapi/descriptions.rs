@@ -1,31 +1,42 @@
 //! Descriptions of the built-in types and their fields, from `catalog/descriptions.json`.
 //!
-//! That file is generated from the `k8s-openapi` crate, for the baseline release. A type that became
-//! stable later is described as its beta version was, and a later field by its feature gate.
+//! That file is generated from the `k8s-openapi` crate. In a release that the crate lacks, a type that became stable is
+//! described as its beta version was, and a new field by its feature gate.
 
 use std::collections::HashMap;
 use std::io::Read;
 
 use crate::bug::OrReportBug;
-use crate::features::Gate;
+use crate::features::{Gate, Release};
 
-/// gzip of `{definition: {"": text, field: text}}`.
+/// gzip of the [`Texts`] by release. Each has only those that differ from the releases after it.
 static COMPRESSED: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptions.gz"));
 
 /// The parts of a definition's name that may precede `.v1.`, newest first.
 const BETA_VERSIONS: [&str; 2] = [".v1beta2.", ".v1beta1."];
 
-/// The decompressed descriptions. They take several megabytes, so they are held only while documents are built.
-pub(super) struct Descriptions(HashMap<String, HashMap<String, String>>);
+/// `{definition: {"": text, field: text}}`.
+type Texts = HashMap<String, HashMap<String, String>>;
+
+/// The descriptions of one release. They take several megabytes, so they are held only while documents are built.
+pub(super) struct Descriptions(Texts);
 
 impl Descriptions {
-    pub(super) fn decompress() -> Self {
+    pub(super) fn decompress(release: Release) -> Self {
         // The build script wrote this data.
         let mut json = Vec::new();
         flate2::bufread::GzDecoder::new(COMPRESSED)
             .read_to_end(&mut json)
             .or_report_bug();
-        Descriptions(serde_json::from_slice(&json).or_report_bug())
+        let mut by_release: HashMap<String, Texts> = serde_json::from_slice(&json).or_report_bug();
+
+        let mut texts = Texts::new();
+        for later in Release::all().rev().take_while(|later| *later >= release) {
+            for (definition, fields) in by_release.remove(&later.to_string()).unwrap_or_default() {
+                texts.entry(definition).or_default().extend(fields);
+            }
+        }
+        Descriptions(texts)
     }
 
     /// Returns the description of a type.

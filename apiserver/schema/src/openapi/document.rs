@@ -34,7 +34,7 @@ impl<'r> Builder<'r> {
         Builder {
             resources,
             features,
-            descriptions: Arc::new(Descriptions::decompress()),
+            descriptions: Arc::new(Descriptions::decompress(features.release())),
         }
     }
 

@@ -469,10 +469,8 @@ fn definitions_follow_the_release() {
                 .unwrap_or_default()
         })
     };
-    assert_eq!(
-        both("api.core.v1.EmptyDirVolumeSource", "/properties/mode/description"),
-        [Value::Null, json!("Requires the feature gate EmptyDirVolumeMode.")]
-    );
+    let [absent, mode] = both("api.core.v1.EmptyDirVolumeSource", "/properties/mode/description");
+    assert!(absent.is_null() && mode.as_str().unwrap().starts_with("mode specifies"), "{mode}");
     assert_eq!(both("api.apps.v1.Deployment", "/required"), [Value::Null, json!(["spec"])]);
     assert_eq!(
         both("api.apps.v1.StatefulSetUpdateStrategy", "/properties/type/enum"),
@@ -498,9 +496,33 @@ fn enum_values_of_built_in_types_follow_their_gate() {
 }
 
 #[test]
-fn a_kind_that_became_stable_has_the_descriptions_of_its_beta_version() {
-    let spec = |version: &str| format!("io.k8s.api.certificates.{version}.ClusterTrustBundleSpec");
-    let texts = field_descriptions(&[(&spec("v1"), "signerName"), (&spec("v1beta1"), "signerName")]);
+fn unions_are_published_but_their_empty_members_are_none() {
+    for (definition, is_union) in [
+        ("lifecycle.v1alpha1.EvictionTarget", true),
+        ("scheduling.v1beta1.DisruptionMode", true),
+        ("scheduling.v1beta1.AllDisruptionMode", false),
+    ] {
+        let schema = catalog().definition(&format!("io.k8s.api.{definition}")).unwrap();
+        assert_eq!(extensions::unions(schema.as_object().unwrap()).is_some(), is_union, "{definition}");
+    }
+}
+
+#[test]
+fn descriptions_follow_the_release() {
+    for (minor, start) in [(34, "LeaseName is"), (36, "LeaseName is"), (37, "leaseName is")] {
+        let field = ("io.k8s.api.coordination.v1beta1.LeaseCandidateSpec", "leaseName");
+        let text = field_descriptions(Release::new(minor), &[field]).remove(0).unwrap();
+        assert!(text.starts_with(start), "1.{minor}: {text}");
+    }
+}
+
+#[test]
+fn what_has_no_description_is_described_by_its_beta_version_or_its_gate() {
+    let spec = |version: &str| format!("io.k8s.api.coordination.{version}.LeaseCandidateSpec");
+    let texts = field_descriptions(Release::LATEST, &[(&spec("v1"), "leaseName"), (&spec("v1beta1"), "leaseName")]);
     assert!(texts[0].is_some());
     assert_eq!(texts[0], texts[1]);
+
+    let by_gate = descriptions::of_gates(&[Gate::EmptyDirVolumeMode]);
+    assert_eq!(by_gate.as_deref(), Some("Requires the feature gate EmptyDirVolumeMode."));
 }

@@ -11,6 +11,7 @@ use super::responders::{self, ACTIVE, COMPLETED, FINAL_STATES, name, state};
 use crate::table::{self, AGE, NAME, TablePrinter};
 
 const REQUEST_SPEC: &str = "io.k8s.api.lifecycle.v1alpha1.EvictionRequestSpec";
+const REQUEST_STATUS: &str = "io.k8s.api.lifecycle.v1alpha1.EvictionRequestStatus";
 const EVICTION_SPEC: &str = "io.k8s.api.lifecycle.v1alpha1.EvictionSpec";
 const EVICTION_STATUS: &str = "io.k8s.api.lifecycle.v1alpha1.EvictionStatus";
 const RESPONDER: &str = "io.k8s.api.lifecycle.v1alpha1.TargetResponder";
@@ -23,7 +24,7 @@ pub const REQUEST: TablePrinter = TablePrinter::new(
         NAME,
         table::field("Target", "string", REQUEST_SPEC, "target"),
         table::field("Target Type", "string", REQUEST_SPEC, "target"),
-        table::field("Status", "string", EVICTION_STATUS, "conditions"),
+        table::field("Status", "string", REQUEST_STATUS, "conditions"),
         table::field("Requester", "string", REQUEST_SPEC, "requester"),
         table::field("Intent", "string", REQUEST_SPEC, "intent"),
         AGE,
@@ -43,11 +44,7 @@ pub const EVICTION: TablePrinter = TablePrinter::new(
         table::field("Target Type", "string", EVICTION_SPEC, "target"),
         table::field("Status", "string", EVICTION_STATUS, "conditions"),
         table::field("Active Responder", "string", RESPONDER, "state"),
-        table::column(
-            "Responder Status",
-            "string",
-            "ResponderStatus represents the last observed status of the eviction process of the responder. It should be only updated by the designated responder whose name is .name field.",
-        ),
+        table::field("Responder Status", "string", REPORT, ""),
         table::field("Responder Expected Finish", "string", REPORT, "expectedCompletionTime"),
         table::field("Requesters", "string", EVICTION_STATUS, "requesters"),
         AGE,
