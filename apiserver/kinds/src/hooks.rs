@@ -80,6 +80,9 @@ pub struct Hooks<T = Value> {
     pub default_spec: Option<fn(&mut T)>,
     /// Defaults the status, unless the write leaves it as it is stored.
     pub default_status: Option<fn(&mut T)>,
+    /// Adds to a stored object the defaults that it lacks if it was written under an earlier release, or with a gate
+    /// off. It gets the storage version, and does not run on writes.
+    pub default_on_read: Option<fn(&mut Value)>,
     /// Defaults fields to the given current time, early enough for the field manager to own them.
     pub default_times: Option<fn(&mut T, &str)>,
     /// The field that `default_spec` changes.
@@ -163,6 +166,7 @@ impl<T> Hooks<T> {
         default: None,
         default_spec: None,
         default_status: None,
+        default_on_read: None,
         default_times: None,
         spec_field: name::SPEC,
         prepare_create: None,

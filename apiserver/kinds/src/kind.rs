@@ -395,6 +395,9 @@ impl Kind {
         if let Some(version) = &self.custom {
             version.from_storage(object, self);
         }
+        if let Some(default) = self.descriptor.hooks.default_on_read {
+            default(object);
+        }
         if let Some(convert) = self.descriptor.hooks.from_storage {
             convert(object);
         }

@@ -53,7 +53,7 @@ fn render(objects: &ObjectStorage<'_>, object: Arc<Object>) -> Result<Response, 
     if accept.view == View::Object
         && accept.format == Format::Json
         && !accept.pretty
-        && (objects.reads_as_stored() || is_unchanged_custom_resource(request, &object))
+        && (objects.reads_as_stored(&object) || is_unchanged_custom_resource(request, &object))
     {
         // The object was encoded when it was written, so all readers share the same bytes.
         return Ok(respond::with_bytes(StatusCode::OK, object.json_line(), Format::Json.content_type()));

@@ -44,8 +44,8 @@ pub async fn update(request: &ResourceRequest<'_>, admission: &Chain, payload: P
 /// Returns the object that the request probably replaces, or `Null`. It only saves decoding, so it may be stale.
 fn cached_object(request: &ResourceRequest<'_>) -> Value {
     if let Ok(objects) = ObjectStorage::new(request)
-        && objects.reads_as_stored()
         && let Some(cached) = objects.cached(request.info.name())
+        && objects.reads_as_stored(&cached)
         && let Ok(current) = objects.decode(cached)
     {
         return current.value;

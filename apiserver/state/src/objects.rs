@@ -28,6 +28,7 @@ use kuorum_schema::codec;
 use crate::app::App;
 use crate::context::{Request, ResourceRequest};
 use crate::conversion;
+use crate::response::served_json::lacks_defaults;
 
 /// The storage of a request's kind.
 pub struct ObjectStorage<'a> {
@@ -139,16 +140,17 @@ impl<'a> ObjectStorage<'a> {
         self.resource.key(namespace, name)
     }
 
-    /// Whether stored objects can be served without conversion or defaulting.
-    pub fn reads_as_stored(&self) -> bool {
-        self.is_storage_version() && !self.request.kind.is_revised()
+    /// Whether a stored object can be served without conversion or defaulting.
+    pub fn reads_as_stored(&self, object: &Object) -> bool {
+        let kind = self.request.kind;
+        self.is_storage_version() && !kind.is_revised() && !lacks_defaults(kind, object)
     }
 
     /// Decodes a cached object into the served version in the same way as a request body, so that the two can be
     /// compared.
     pub fn decode(&self, object: Arc<Object>) -> Result<CurrentObject, ApiError> {
         let kind = self.request.kind;
-        let value = match (kind.is_unstructured(), self.reads_as_stored()) {
+        let value = match (kind.is_unstructured(), self.reads_as_stored(&object)) {
             (true, _) => Ok(self.as_serialized(&object)?),
             (false, true) => object.decoded(&kind.schema),
             (false, false) => {
@@ -162,7 +164,7 @@ impl<'a> ObjectStorage<'a> {
     pub fn as_serialized(&self, object: &Object) -> Result<Value, ApiError> {
         // An object that was written in a version with another schema may lack defaults.
         let is_complete = self.request.kind.custom.as_ref().is_none_or(|version| version.has_one_schema());
-        let value = if self.reads_as_stored() && is_complete {
+        let value = if self.reads_as_stored(object) && is_complete {
             object.value()
         } else {
             conversion::in_served_version(self.request.kind, object).map_err(|e| unreadable(object, &e))?
@@ -252,7 +254,7 @@ impl<'a> ObjectStorage<'a> {
 
     /// Returns the response JSON for a stored object.
     pub fn current_response_json(&self, current: &CurrentObject) -> Bytes {
-        if self.reads_as_stored() {
+        if self.reads_as_stored(&current.object) {
             return current.object.shared_json();
         }
         let mut out = Vec::with_capacity(current.object.json_len());

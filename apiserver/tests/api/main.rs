@@ -62,6 +62,7 @@ mod pod_certificates;
 mod pods;
 mod proxy_protocol;
 mod quota_usage;
+mod read_defaults;
 mod reads;
 mod release_1_35;
 mod reports;

@@ -2,7 +2,7 @@
 
 use kuorum_schema::features::Gate;
 
-use super::scheduling_v1beta1::{POD_GROUP, WORKLOAD};
+use super::scheduling_v1beta1::{POD_GROUP, WORKLOAD, pod_group};
 use crate::descriptor::ResourceDescriptor;
 use crate::hooks::Hooks;
 
@@ -15,7 +15,11 @@ pub const KINDS: &[ResourceDescriptor] = &[
         plural: "compositepodgroups",
         singular: "compositepodgroup",
         gate: Some(Gate::CompositePodGroup),
-        hooks: Hooks { validate_create: None, ..POD_GROUP.hooks },
+        hooks: Hooks {
+            validate_create: None,
+            table: Some(pod_group::COMPOSITE_TABLE),
+            ..POD_GROUP.hooks
+        },
         ..POD_GROUP
     },
     ResourceDescriptor { since: POD_GROUP.since, ..POD_GROUP.in_version(VERSION) },

@@ -22,6 +22,7 @@ pub(super) const POD_GROUP: ResourceDescriptor = ResourceDescriptor {
     singular: "podgroup",
     subresources: &[Subresource::STATUS],
     hooks: pod_group::HOOKS,
+    adapt: Some(pod_group::adapt),
     ..NAMESPACED
 };
 

@@ -59,7 +59,10 @@ pub const KINDS: &[ResourceDescriptor] = &[
         singular: "csinode",
         return_deleted_object: true,
         unconditional_update: false,
-        changes: &[(Release::new(37), |nodes| nodes.subresources = &[Subresource::STATUS])],
+        changes: &[(Release::new(37), |nodes| {
+            nodes.subresources = &[Subresource::STATUS];
+            nodes.hooks.default_on_read = Some(csi_node::add_empty_status);
+        })],
         hooks: untyped!(csi_node::HOOKS),
         ..CLUSTER
     },

@@ -369,7 +369,9 @@ fn max_unavailable_is_dropped_or_defaulted_and_validated() {
     }
 
     // Turning the gate on starts no new generation.
-    let upgraded = update(&create(&stateful_set(json!({})), off).unwrap(), "", relabel(), on).unwrap();
+    let mut read = create(&stateful_set(json!({})), off).unwrap();
+    kind_of(&read, on).from_storage(&mut read);
+    let upgraded = update(&read, "", relabel(), on).unwrap();
     assert_eq!(upgraded["metadata"]["generation"], 1);
     assert_eq!(update(&upgraded, "", json!({"spec": {"replicas": 2}}), on).unwrap()["metadata"]["generation"], 2);
 }

@@ -46,6 +46,7 @@ macro_rules! untyped {
                 dropped_fields_bump_generation: $hooks.dropped_fields_bump_generation,
                 generates_name_suffix: $hooks.generates_name_suffix,
                 validates_twice_until: $hooks.validates_twice_until,
+                default_on_read: $hooks.default_on_read,
                 from_storage: $hooks.from_storage,
                 to_storage: $hooks.to_storage,
                 default_stored: $hooks.default_stored,

@@ -106,10 +106,21 @@ fn default_container(container: &mut Container) {
         }
     }
 
+    for_each_http_get(container, default_http_get);
+}
+
+/// Calls `visit` with the HTTP action of each probe and lifecycle handler.
+fn for_each_http_get(container: &mut Container, visit: fn(&mut HTTPGetAction)) {
+    for slot in [Container::liveness_probe_mut, Container::readiness_probe_mut, Container::startup_probe_mut] {
+        if let Some(action) = slot(container).existing().and_then(|probe| probe.http_get_mut().existing()) {
+            visit(action);
+        }
+    }
+
     if let Some(lifecycle) = container.lifecycle_mut().existing() {
         for slot in [Lifecycle::post_start_mut, Lifecycle::pre_stop_mut] {
             if let Some(action) = slot(lifecycle).existing().and_then(|handler| handler.http_get_mut().existing()) {
-                default_http_get(action);
+                visit(action);
             }
         }
     }
@@ -127,9 +138,6 @@ fn default_probe(probe: &mut Probe) {
     probe.period_seconds_mut().set_default(10);
     probe.success_threshold_mut().set_default(1);
     probe.failure_threshold_mut().set_default(3);
-    if let Some(action) = probe.http_get_mut().existing() {
-        default_http_get(action);
-    }
     if let Some(action) = probe.grpc_mut().existing() {
         action.service_mut().set_default("");
     }
@@ -139,6 +147,15 @@ fn default_probe(probe: &mut Probe) {
 fn default_http_get(action: &mut HTTPGetAction) {
     action.path_mut().set_default("/");
     action.scheme_mut().set_default("HTTP");
+}
+
+/// Applies to Pods, not templates. Upstream: `defaultHTTPProbeProtocol`.
+pub fn default_http_protocols(spec: &mut PodSpec) {
+    for list in CONTAINER_LISTS {
+        for container in container_list_mut(spec, list) {
+            for_each_http_get(container, |action| action.protocol_mut().set_default("HTTP1"));
+        }
+    }
 }
 
 /// With `hostNetwork`, defaults each host port to the container port. Applies to Pods, not templates. Upstream:

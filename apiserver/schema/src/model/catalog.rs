@@ -19,7 +19,8 @@ use crate::value::Key;
 const TYPES: &str = include_str!("../../catalog/types.tsv");
 
 /// The kinds and paths of the fields whose zero value is encoded only by some releases. It decodes as unset in all.
-const ZERO_BY_RELEASE: [(&str, &[&str]); 4] = [
+const ZERO_BY_RELEASE: [(&str, &[&str]); 5] = [
+    ("CSINode", &["status"]),
     ("CustomResourceDefinition", &["status", "observedGeneration"]),
     ("CustomResourceDefinition", &["status", "conditions", "observedGeneration"]),
     ("DeviceTaintRule", &["status"]),
@@ -61,14 +62,14 @@ impl Catalog {
     /// Like [`Catalog::kind`], but unset fields are encoded as `release` encodes them.
     pub fn kind_in(&self, release: Release, group: &str, version: &str, kind: &str) -> Option<Arc<Schema>> {
         let mut paths = ZERO_BY_RELEASE.iter().filter(|(owner, _)| *owner == kind).peekable();
-        if release >= Release::BASELINE || paths.peek().is_none() {
+        if release == Release::BASELINE || paths.peek().is_none() {
             return self.kind(group, version, kind);
         }
 
         let mut root = TypeRef::Catalog(*self.kinds.get(format!("{group}/{version}/{kind}").as_str())?);
         for (_, path) in paths {
             let field = self.unshare_field(&mut root, path)?;
-            field.omit = field.in_release(release).map_or(Omit::Zero, Field::omit);
+            field.omit = field.in_release(release).map_or(Omit::Zero, Field::declared_omit);
         }
         Some(root.resolve().clone())
     }
@@ -238,9 +239,11 @@ fn parse_fields(catalog: &Catalog, lines: std::str::Lines<'static>) -> Vec<Field
         let field = parse_field(catalog, line);
         match fields.last_mut() {
             Some(latest) if line.starts_with('E') => {
+                let omit = latest.omit;
                 let unconditional = || Versioning {
                     releases: Releases::ALL,
                     gates: Box::default(),
+                    omit,
                     earlier: Vec::new(),
                 };
                 latest
@@ -264,15 +267,16 @@ fn parse_field(catalog: &Catalog, line: &'static str) -> Field {
     // A release that lacks a field must not print its zero value. Those before the baseline lack no stable field that
     // has one to print.
     let is_lacking = |releases: Releases| !(releases.contains(Release::BASELINE) && releases.contains(Release::LATEST));
-    let omits_zero = flags.contains('z') || (cell(0) == "F" && extras.releases.is_some_and(is_lacking));
+    let omits_zero = cell(0) == "F" && extras.releases.is_some_and(is_lacking);
+    let omit = match (flags.contains('z'), flags.contains('e')) {
+        (true, _) => Omit::Zero,
+        (_, true) => Omit::Empty,
+        _ => Omit::Never,
+    };
     Field {
         key: Key::of_field(cell(1)),
         schema: parse_ref(catalog, cell(2), &extras),
-        omit: match (omits_zero, flags.contains('e')) {
-            (true, _) => Omit::Zero,
-            (_, true) => Omit::Empty,
-            _ => Omit::Never,
-        },
+        omit: if omits_zero { Omit::Zero } else { omit },
         pointer: flags.contains('p'),
         keeps_null: false,
         distinguishes_empty: flags.contains('n'),
@@ -288,7 +292,7 @@ fn parse_field(catalog: &Catalog, line: &'static str) -> Field {
         proto_path: ProtoPath::parse(cell(4)),
         versioning: (extras.releases.is_some() || !extras.gates.is_empty()).then(|| {
             let releases = extras.releases.unwrap_or(Releases::ALL);
-            Box::new(Versioning { releases, gates: extras.gates, earlier: Vec::new() })
+            Box::new(Versioning { releases, gates: extras.gates, omit, earlier: Vec::new() })
         }),
     }
 }

@@ -193,6 +193,8 @@ pub struct Field {
 pub(crate) struct Versioning {
     pub(crate) releases: Releases,
     pub(crate) gates: Box<[Gate]>,
+    /// When those releases leave it out. The field itself omits its zero value for the sake of the others.
+    pub(crate) omit: Omit,
     /// Its declarations in earlier releases, where they differ. Each has its own `releases`.
     pub(crate) earlier: Vec<Field>,
 }
@@ -456,6 +458,11 @@ impl Field {
     /// When Go leaves the field out.
     pub fn omit(&self) -> Omit {
         self.omit
+    }
+
+    /// Like [`Field::omit`], without regard for the releases that lack the field.
+    pub(crate) fn declared_omit(&self) -> Omit {
+        self.versioning.as_ref().map_or(self.omit, |versioning| versioning.omit)
     }
 
     /// Whether the field is a pointer in Go, so that an explicit `""`, `0`, `false` or `{}` differs from unset.

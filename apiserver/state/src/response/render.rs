@@ -15,7 +15,7 @@ use kuorum_schema::bug::OrReportBug;
 use kuorum_schema::codec::stored::{self, Document};
 
 use crate::context::ResourceRequest;
-use crate::response::served_json::{changed_json, needs_webhook, webhook_result};
+use crate::response::served_json::{changed_json, lacks_defaults, needs_webhook, webhook_result};
 use crate::response::{partial, table};
 
 /// Renders the objects of one kind for one request.
@@ -106,7 +106,16 @@ impl Renderer {
 
     /// Whether objects are sent exactly as stored.
     pub fn is_verbatim(&self) -> bool {
-        !self.convert && self.view == View::Object && self.format != Format::Protobuf
+        !self.convert && !self.defaults_on_read() && self.view == View::Object && self.format != Format::Protobuf
+    }
+
+    fn defaults_on_read(&self) -> bool {
+        self.kind.descriptor.hooks.default_on_read.is_some()
+    }
+
+    /// Whether the served form of this object may differ from the stored one.
+    fn converts(&self, object: &Object) -> bool {
+        self.convert || lacks_defaults(&self.kind, object)
     }
 
     /// A cache key that is equal for renderers with identical output.
@@ -124,7 +133,11 @@ impl Renderer {
     }
 
     fn changed_json(&self, object: &Object) -> Option<Variant> {
-        if self.convert { changed_json(&self.kind, object) } else { None }
+        if self.converts(object) {
+            changed_json(&self.kind, object)
+        } else {
+            None
+        }
     }
 
     /// Whether the object is known to need no pruning or defaulting.
@@ -135,7 +148,7 @@ impl Renderer {
     /// Returns the protobuf message of the rendered object, without the envelope.
     pub fn message<'o>(&self, object: &'o Object) -> Message<'o> {
         match self.view {
-            View::Object | View::Table if self.convert => {
+            View::Object | View::Table if self.converts(object) => {
                 SlowPath::Conversion.count();
                 let mut value = object.value();
                 let mut out = Vec::new();
@@ -161,9 +174,9 @@ impl Renderer {
     }
 
     /// Returns whether [`Renderer::message`] is one that the cache can hold.
-    fn is_message_cacheable(&self) -> bool {
+    fn is_message_cacheable(&self, object: &Object) -> bool {
         match self.view {
-            View::Object | View::Table => !self.convert,
+            View::Object | View::Table => !self.converts(object),
             View::PartialObjectMetadata | View::PartialObjectMetadataList => {
                 self.kind.hidden_annotation().is_none() && self.kind.conversion_webhook().is_none()
             }
@@ -172,13 +185,13 @@ impl Renderer {
 
     /// Returns whether [`Renderer::message`] needs no encoding.
     pub fn has_cached_message(&self, object: &Object) -> bool {
-        self.is_message_cacheable() && object.has_cached_message()
+        object.has_cached_message() && self.is_message_cacheable(object)
     }
 
     /// Returns the length of [`Renderer::message`], which the cache mostly knows.
     pub fn message_len(&self, object: &Object) -> usize {
         match self.view {
-            _ if !self.is_message_cacheable() => self.message(object).encoded_len(),
+            _ if !self.is_message_cacheable(object) => self.message(object).encoded_len(),
             View::Object | View::Table => object.message_len(&self.kind.schema),
             View::PartialObjectMetadata | View::PartialObjectMetadataList => object.metadata_message_len(),
         }
@@ -210,7 +223,11 @@ impl Renderer {
         }
         if !self.convert {
             let stored_prefix = self.kind.prefix_omitted_in_lists();
-            return Some(VerbatimItems { stored_prefix, head: ",{".to_owned(), is_for_all: true });
+            return Some(VerbatimItems {
+                stored_prefix,
+                head: ",{".to_owned(),
+                is_for_all: !self.defaults_on_read(),
+            });
         }
 
         let prefix = |kind: &Kind| format!("{{\"apiVersion\":\"{}\",", kind.api_version);

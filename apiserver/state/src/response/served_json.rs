@@ -41,6 +41,25 @@ pub fn changed_json(kind: &Arc<Kind>, object: &Object) -> Option<Variant> {
     })
 }
 
+/// Whether an object lacks a default that `kind`, the storage version of a built-in kind, adds on reads.
+pub fn lacks_defaults(kind: &Kind, object: &Object) -> bool {
+    let Some(default) = kind.descriptor.hooks.default_on_read else {
+        return false;
+    };
+    if object.is_unchanged_in(kind.id) {
+        return false;
+    }
+
+    let stored = object.value();
+    let mut defaulted = stored.clone();
+    default(&mut defaulted);
+    let is_complete = defaulted == stored;
+    if is_complete {
+        object.set_unchanged_in(kind.id);
+    }
+    !is_complete
+}
+
 /// Replaces `apiVersion`, if the object has another one and its versions differ in nothing else.
 fn in_api_version(kind: &Kind, object: &Object) -> Option<Variant> {
     if !kind.has_equal_versions() || begins_with_version(object, &kind.api_version) {

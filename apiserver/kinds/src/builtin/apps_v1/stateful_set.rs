@@ -15,7 +15,7 @@ use kuorum_schema::{Value, object};
 use super::workload;
 use crate::builtin::core_v1::persistent_volume_claim;
 use crate::descriptor::ResourceDescriptor;
-use crate::equality::{equal, equal_field};
+use crate::equality::equal_field;
 use crate::field::{Errors, FieldError, name_is_dns_label};
 use crate::hooks::{Context, Hooks};
 use crate::path::Path;
@@ -58,24 +58,14 @@ pub fn adapt(descriptor: &mut ResourceDescriptor, features: Features) {
     descriptor.hooks.default_spec = Some(|set| {
         let set = StatefulSet::of_mut(set);
         default_spec(set);
-        default_max_unavailable(set.spec_mut().or_insert());
+        default_max_unavailable(set);
     });
-
-    // A set that was stored while the gate was off lacks the default, and gaining it is not a change.
-    descriptor.hooks.desired_state_changed = Some(|new, old| {
-        let new = StatefulSet::of(new).spec();
-        let old = StatefulSet::of(old).spec();
-        let defaulted = |spec: &StatefulSetSpec| {
-            let mut spec = spec.to_value();
-            default_max_unavailable(StatefulSetSpec::of_mut(&mut spec));
-            spec
-        };
-        !equal(new, old) && !equal(StatefulSetSpec::of(&defaulted(new)), StatefulSetSpec::of(&defaulted(old)))
-    });
+    descriptor.hooks.default_on_read = Some(|set| default_max_unavailable(StatefulSet::of_mut(set)));
 }
 
-fn default_max_unavailable(spec: &mut StatefulSetSpec) {
-    if let Some(strategy) = spec.update_strategy_mut().existing()
+fn default_max_unavailable(set: &mut StatefulSet) {
+    if let Some(spec) = set.spec_mut().existing()
+        && let Some(strategy) = spec.update_strategy_mut().existing()
         && strategy.r#type() == "RollingUpdate"
         && let Some(rolling) = strategy.rolling_update_mut().existing()
     {

@@ -101,6 +101,23 @@ pub fn adapt(descriptor: &mut ResourceDescriptor, features: Features) {
     if !features.enabled(Gate::PodLevelResources) || features.enabled(Gate::PodLevelResourcesFixDefaulting) {
         descriptor.hooks.default_spec = Some(|pod| default_except_pod_level(Pod::of_mut(pod)));
     }
+
+    if features.enabled(Gate::H2CContainerProbe) {
+        descriptor.hooks.default_on_read = Some(|pod| default_protocols(Pod::of_mut(pod)));
+        descriptor.hooks.default = Some(|pod| {
+            let pod = Pod::of_mut(pod);
+            default_metadata(pod);
+            if !pod.spec().is_stored() {
+                default_protocols(pod);
+            }
+        });
+    }
+}
+
+fn default_protocols(pod: &mut Pod) {
+    if let Some(spec) = pod.spec_mut().existing() {
+        defaults::default_http_protocols(spec);
+    }
 }
 
 fn default_metadata(pod: &mut Pod) {

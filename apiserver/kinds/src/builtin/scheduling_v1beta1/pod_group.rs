@@ -1,21 +1,23 @@
-//! The rules of PodGroup and CompositePodGroup that have no tag, and their table printer.
+//! The rules of PodGroup and CompositePodGroup that have no tag, and their table printers.
 
 use std::collections::HashSet;
 
 use kuorum_schema::Value;
 use kuorum_schema::api::Items;
 use kuorum_schema::api::meta_v1::Condition;
+use kuorum_schema::features::{Features, Gate};
 use kuorum_schema::value::name::{
-    self, CONDITIONS, GANG, PARENT_COMPOSITE_POD_GROUP_NAME, RESOURCE_CLAIM_STATUSES, RESOURCE_CLAIMS,
-    SCHEDULING_POLICY, SPEC, STATUS, WORKLOAD_NAME, WORKLOAD_REF,
+    self, CONDITIONS, GANG, PARENT_COMPOSITE_POD_GROUP_NAME, PREEMPTION_POLICY, RESOURCE_CLAIM_STATUSES,
+    RESOURCE_CLAIMS, SCHEDULING_POLICY, SPEC, STATUS, WORKLOAD_NAME, WORKLOAD_REF,
 };
 
 use crate::conditions;
+use crate::descriptor::ResourceDescriptor;
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Context, Hooks};
 use crate::metadata::reset_status_metadata;
 use crate::path::Path;
-use crate::table::{self, AGE, NAME, TablePrinter};
+use crate::table::{self, AGE, Column, NAME, TablePrinter};
 
 pub const HOOKS: Hooks = Hooks {
     prepare_update: Some(|new, old, context| reset_status_metadata(new, old, context.subresource)),
@@ -28,29 +30,54 @@ pub const HOOKS: Hooks = Hooks {
     ..Hooks::NONE
 };
 
+const WORKLOAD: Column = table::column("Workload", "string", "Name of the referenced Workload object");
+
 const TABLE: TablePrinter = TablePrinter::new(
     &[
         NAME,
-        table::field("Policy", "string", "io.k8s.api.scheduling.v1alpha2.PodGroupSpec", "schedulingPolicy"),
-        table::column("Workload", "string", "Name of the referenced Workload object"),
+        table::field("Policy", "string", "io.k8s.api.scheduling.v1beta1.PodGroupSpec", "schedulingPolicy"),
+        WORKLOAD,
         table::column("Status", "string", "Status of the PodGroup"),
         AGE,
     ],
     |group, now| {
-        vec![
-            table::name(group),
-            if group[SPEC][SCHEDULING_POLICY][GANG].is_null() {
-                "Basic"
-            } else {
-                "Gang"
-            }
-            .into(),
-            table::or_none(group[SPEC][WORKLOAD_REF][WORKLOAD_NAME].as_str().unwrap_or_default()),
-            state(Items::of(&group[STATUS][CONDITIONS])).into(),
-            table::age(group, now),
-        ]
+        let state = state(Items::of(&group[STATUS][CONDITIONS]));
+        vec![table::name(group), policy(group), workload(group), state.into(), table::age(group, now)]
     },
 );
+
+pub const COMPOSITE_TABLE: TablePrinter = TablePrinter::new(
+    &[
+        NAME,
+        table::field("Policy", "string", "io.k8s.api.scheduling.v1alpha3.CompositePodGroupSpec", "schedulingPolicy"),
+        WORKLOAD,
+        AGE,
+    ],
+    |group, now| vec![table::name(group), policy(group), workload(group), table::age(group, now)],
+);
+
+pub fn adapt(descriptor: &mut ResourceDescriptor, features: Features) {
+    if features.enabled(Gate::PodGroupPreemptionPolicy) {
+        descriptor.hooks.default_spec = Some(default_preemption_policy);
+        descriptor.hooks.default_on_read = Some(default_preemption_policy);
+    }
+}
+
+/// Upstream: `SetDefaults_PodGroup`, `SetDefaults_CompositePodGroup`.
+fn default_preemption_policy(group: &mut Value) {
+    if group[SPEC][PREEMPTION_POLICY].is_null() {
+        group[SPEC][PREEMPTION_POLICY] = "PreemptLowerPriority".into();
+    }
+}
+
+fn policy(group: &Value) -> Value {
+    let is_gang = !group[SPEC][SCHEDULING_POLICY][GANG].is_null();
+    if is_gang { "Gang" } else { "Basic" }.into()
+}
+
+fn workload(group: &Value) -> Value {
+    table::or_none(group[SPEC][WORKLOAD_REF][WORKLOAD_NAME].as_str().unwrap_or_default())
+}
 
 /// The condition that the scheduler sets is `PodGroupScheduled` in 1.36, and `PodGroupInitiallyScheduled` in 1.37.
 fn state<'a>(conditions: Items<'a, &'a Condition>) -> &'a str {

@@ -5,8 +5,8 @@ use std::collections::{HashMap, HashSet};
 use kuorum_schema::api::storage_v1::{CSINode, CSINodeDriver, VolumeNodeResources};
 use kuorum_schema::changes::Change;
 use kuorum_schema::features::Gate;
-use kuorum_schema::names;
 use kuorum_schema::value::ToValue;
+use kuorum_schema::{Value, names};
 
 use super::csi_node_status;
 use crate::equality::equal;
@@ -40,6 +40,11 @@ const TABLE: TablePrinter<CSINode> = TablePrinter::new(
     ],
     |node, now| vec![table::name(node), node.spec().drivers().len().into(), table::age(node, now)],
 );
+
+/// Go encodes an empty status, without which a JSON patch could not add a field to it.
+pub fn add_empty_status(node: &mut Value) {
+    CSINode::of_mut(node).status_mut().or_insert();
+}
 
 /// Maximum length of a driver's node ID, in bytes.
 const NODE_ID_BYTES_MAX: usize = 256;
@@ -122,7 +127,7 @@ fn validate_update(new: &CSINode, old: &CSINode, context: &Context) -> Errors {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kuorum_schema::{Value, json};
+    use kuorum_schema::json;
 
     #[test]
     fn only_the_allocatable_count_is_mutable() {
