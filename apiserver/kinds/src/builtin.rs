@@ -99,7 +99,7 @@ pub const GROUP_VERSIONS: &[GroupVersionDescriptor] = &[
     gv("admissionregistration.k8s.io", "v1alpha1", 16700, 9, admissionregistration_v1alpha1::KINDS),
     gv("apiextensions.k8s.io", "v1", 16700, 15, apiextensions_v1::KINDS),
     gv("scheduling.k8s.io", "v1", 16600, 15, scheduling_v1::KINDS),
-    gv("scheduling.k8s.io", "v1beta1", 16600, 12, scheduling_v1beta1::KINDS),
+    gv("scheduling.k8s.io", "v1beta1", 16600, 9, scheduling_v1beta1::KINDS),
     gv("scheduling.k8s.io", "v1alpha3", 16600, 3, scheduling_v1alpha3::KINDS),
     gv("scheduling.k8s.io", "v1alpha2", 16600, 2, scheduling_v1alpha2::KINDS),
     gv("scheduling.k8s.io", "v1alpha1", 16600, 1, scheduling_v1alpha1::KINDS),

@@ -123,6 +123,8 @@ impl Change {
     pub const POD_GROUP_ADMISSION: Self = Self(Release::new(37));
     /// A node-allocatable claim has `mapping` and `overhead` instead of `resources`, and its pod can be resized.
     pub const ITEMIZED_NODE_ALLOCATABLE_CLAIMS: Self = Self(Release::new(37));
+    /// With its gate, CBOR is offered for the discovery of groups too, not only for that of resources.
+    pub const CBOR_GROUP_DISCOVERY: Self = Self(Release::new(37));
     /// A CSINode has a status. Its gate, CSIVolumeHealth, is older.
     pub const CSI_NODE_STATUS: Self = Self(Release::new(37));
     /// The target of a Binding must be a valid node name.

@@ -10,7 +10,8 @@ use kuorum_apiserver_state::context::Request;
 use kuorum_apiserver_state::custom;
 use kuorum_apiserver_state::objects::wait_loaded;
 use kuorum_discovery::{aggregated, encode, git_version, groups};
-use kuorum_schema::features::Gate;
+use kuorum_schema::changes::Change;
+use kuorum_schema::features::{Features, Gate};
 use kuorum_schema::json;
 
 use super::zpages;
@@ -108,7 +109,8 @@ pub async fn root(request: Request) -> Result<HandlerResponse, ApiError> {
         None
     };
     let merged = merged.as_ref().map(|merged| merged.discovery(documents));
-    let aggregated = Offer { views: Views::Discovery, ..Offer::DOCUMENT };
+    let offer = offer_for_groups(request.app.features());
+    let aggregated = Offer { views: Views::Discovery, ..offer };
     if let Ok(accept) = Accept::negotiate(headers, pretty, aggregated) {
         let document = match merged {
             Some(merged) => &merged.aggregated,
@@ -118,7 +120,7 @@ pub async fn root(request: Request) -> Result<HandlerResponse, ApiError> {
         return Ok(HandlerResponse(aggregated_response(document, headers, &accept)));
     }
 
-    let accept = Accept::negotiate(headers, pretty, Offer::DOCUMENT)?;
+    let accept = Accept::negotiate(headers, pretty, offer)?;
     let body = match path {
         "/api" => encode(&groups::api_versions(&request.app.external_address)),
         _ => merged
@@ -153,12 +155,29 @@ pub async fn group(request: Request) -> Result<HandlerResponse, ApiError> {
         return Err(ApiError::method_not_allowed());
     }
 
-    let offer = Offer {
-        cbor: !is_group && request.app.features().enabled(Gate::CBORServingAndStorage),
-        ..Offer::DOCUMENT
+    let features = request.app.features();
+    let offer = if is_group {
+        offer_for_groups(features)
+    } else {
+        offer_for_resources(features)
     };
     let accept = Accept::negotiate(&request.parts().headers, request.query().get("pretty"), offer)?;
     Ok(HandlerResponse(respond::json(StatusCode::OK, body.to_vec(), &accept)))
+}
+
+fn offer_for_resources(features: Features) -> Offer {
+    Offer {
+        cbor: features.enabled(Gate::CBORServingAndStorage),
+        ..Offer::DOCUMENT
+    }
+}
+
+fn offer_for_groups(features: Features) -> Offer {
+    if features.has(Change::CBOR_GROUP_DISCOVERY) {
+        offer_for_resources(features)
+    } else {
+        Offer::DOCUMENT
+    }
 }
 
 fn aggregated_response(document: &aggregated::Document, request_headers: &HeaderMap, accept: &Accept) -> Response {

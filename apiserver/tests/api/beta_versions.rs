@@ -284,13 +284,14 @@ async fn release_1_36_has_taint_rules_only_in_v1beta2_and_no_pool_selector() {
 }
 
 #[tokio::test]
-async fn only_v1_of_a_taint_rule_needs_a_resource_version() {
+async fn only_v1_of_a_taint_rule_needs_a_resource_version_and_is_deleted_with_a_status() {
     let server = Server::with_config(with_betas()).await;
-    for (version, code) in [("v1beta2", 200), ("v1", 422)] {
+    for (version, code, deleted) in [("v1beta2", 200, "DeviceTaintRule"), ("v1", 422, "Status")] {
         let rules = format!("/apis/resource.k8s.io/{version}/devicetaintrules");
         let rule = object(version, "DeviceTaintRule", version, json!({"taint": {"key": "k", "effect": "None"}}));
         server.post(&rules, &rule).await.is(201);
         server.put(&format!("{rules}/{version}"), &rule).await.is(code);
+        assert_eq!(server.delete(&format!("{rules}/{version}")).await.is(200).json()["kind"], deleted);
     }
 }
 

@@ -5,6 +5,7 @@ use std::io::Read;
 use futures_util::StreamExt;
 use http::header::{CONTENT_ENCODING, CONTENT_TYPE, ETAG};
 use kuorum_apiserver_options::Config;
+use kuorum_schema::features::Release;
 use kuorum_schema::{Value, json};
 use kuorum_schema::{catalog, cbor, protobuf};
 use tokio_tungstenite::WebSocketStream;
@@ -12,7 +13,7 @@ use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use tokio_tungstenite::tungstenite::protocol::Role;
 
-use crate::harness::{CONFIG_MAPS, Server, TestResponse, config_map, without_service_accounts};
+use crate::harness::{CONFIG_MAPS, Server, TestResponse, config_map, emulating, without_service_accounts};
 use crate::serving::{TLS12_AND_13, connect};
 use crate::tls::{Pki, config, start_with};
 
@@ -140,6 +141,27 @@ async fn openapi_is_cached_by_its_hash() {
 }
 
 #[tokio::test]
+async fn groups_are_discovered_in_cbor_from_1_37() {
+    let aggregated = format!("{CBOR};g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList");
+    for (minor, code) in [(36, 406), (37, 200)] {
+        let feature_gates = vec!["CBORServingAndStorage=true".to_owned()];
+        let server = Server::with_config(Config { feature_gates, ..emulating(Release::new(minor)) }).await;
+        for (path, accept, kind) in [
+            ("/api", CBOR, "APIVersions"),
+            ("/apis", CBOR, "APIGroupList"),
+            ("/apis", aggregated.as_str(), "APIGroupDiscoveryList"),
+            ("/apis/batch", CBOR, "APIGroup"),
+        ] {
+            let response = get_with_headers(&server, path, &[("accept", accept)]).await.is(code);
+            if code == 200 {
+                assert_eq!(content_type(&response), accept);
+                assert_eq!(cbor::decode(&response.body).unwrap()["kind"], kind);
+            }
+        }
+    }
+}
+
+#[tokio::test]
 async fn cbor_requires_its_feature_gate() {
     let server = Server::start().await;
     let path = format!("{CONFIG_MAPS}/a");
@@ -162,7 +184,6 @@ async fn cbor_requires_its_feature_gate() {
     assert_eq!(cbor::decode(&list.body).unwrap()["kind"], "ConfigMapList");
     let resources = get_with_headers(&server, "/apis/batch/v1", &[("accept", CBOR)]).await.is(200);
     assert_eq!(cbor::decode(&resources.body).unwrap()["kind"], "APIResourceList");
-    get_with_headers(&server, "/apis/batch", &[("accept", CBOR)]).await.is(406);
 
     let mut configuration = Vec::new();
     let applied = json!({"apiVersion": "v1", "kind": "ConfigMap", "data": {"applied": "1"}});

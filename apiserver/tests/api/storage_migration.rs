@@ -11,6 +11,7 @@ use crate::admission_edge_cases::{ADMISSION, rule};
 use crate::custom_resources::{CRDS, create_crd, widget, widget_crd};
 use crate::encryption::{A, B, SECRETS, key, keys, secret, start_encrypted};
 use crate::harness::{CONFIG_MAPS, Server, config_map, emulating};
+use crate::reports::warnings;
 
 const CONTROLLER: &str = "storage-version-migrator-controller";
 const MIGRATIONS: &str = "/apis/storagemigration.k8s.io/v1/storageversionmigrations";
@@ -190,6 +191,21 @@ async fn a_resource_that_is_not_in_the_store_fails() {
         assert!(failure.contains(expected), "{failure}");
     }
     controllers.stop().await;
+}
+
+#[tokio::test]
+async fn the_beta_version_is_deprecated_from_1_37() {
+    let warning = "299 - \"storagemigration.k8s.io/v1beta1 StorageVersionMigration is deprecated in v1.37+, \
+                   unavailable in v1.40+; use storagemigration.k8s.io/v1 StorageVersionMigration\"";
+    for (minor, expected) in [(36, &[][..]), (37, &[warning][..])] {
+        let server = Server::with_config(Config {
+            feature_gates: vec!["StorageVersionMigrator=true".to_owned()],
+            runtime_config: vec!["storagemigration.k8s.io/v1beta1=true".to_owned()],
+            ..emulating(Release::new(minor))
+        })
+        .await;
+        assert_eq!(warnings(&server.get(BETA_MIGRATIONS).await.is(200)), expected);
+    }
 }
 
 #[tokio::test]

@@ -66,6 +66,7 @@ pub(super) const TAINT_RULE: ResourceDescriptor = ResourceDescriptor {
     changes: &[TAINT_RULE_STORED_AS_BETA],
     generation: true,
     unconditional_update: false,
+    return_deleted_object: false,
     hooks: untyped!(taint_rule::HOOKS),
     ..CLUSTER
 };

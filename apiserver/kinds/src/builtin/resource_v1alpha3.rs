@@ -21,6 +21,7 @@ const REMOVED: &[FieldPath] = &[&[SPEC, DEVICE_SELECTOR, DEVICE_CLASS_NAME], &[S
 const TAINT_RULE: ResourceDescriptor = ResourceDescriptor {
     subresources: &[],
     unconditional_update: true,
+    return_deleted_object: true,
     hooks: Hooks {
         from_storage: Some(|rule| stash::restore(rule, REMOVED)),
         to_storage: Some(|rule| stash::hide(rule, REMOVED)),

@@ -13,6 +13,7 @@ pub const KINDS: &[ResourceDescriptor] = &[
         since: Release::new(36),
         until: Some(Release::new(41)),
         unconditional_update: true,
+        return_deleted_object: true,
         ..TAINT_RULE.in_version(VERSION)
     },
     deprecated(CLAIM, "resource.k8s.io/v1beta2 ResourceClaim is deprecated in v1.36+, unavailable in v1.39+"),

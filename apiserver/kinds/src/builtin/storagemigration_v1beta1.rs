@@ -3,9 +3,17 @@
 use kuorum_schema::features::Release;
 
 use super::storagemigration_v1::STORAGE_VERSION_MIGRATION;
-use crate::descriptor::ResourceDescriptor;
+use crate::descriptor::{ResourceDescriptor, deprecated_version};
 
-pub const KINDS: &[ResourceDescriptor] = &[ResourceDescriptor {
+const MIGRATION: ResourceDescriptor = ResourceDescriptor {
     since: Release::new(35),
     ..STORAGE_VERSION_MIGRATION.in_version("v1beta1")
-}];
+};
+
+pub const KINDS: &[ResourceDescriptor] = &[deprecated_version!(
+    MIGRATION,
+    "storagemigration.k8s.io/v1beta1 StorageVersionMigration",
+    37,
+    40,
+    "storagemigration.k8s.io/v1 StorageVersionMigration"
+)];

@@ -131,6 +131,8 @@ impl<'d> Definitions<'d> {
         }
         if object.map_type() == MapType::Atomic {
             schema.insert("x-kubernetes-map-type", "atomic".into());
+        } else if extensions::is_marked_granular(object) {
+            schema.insert("x-kubernetes-map-type", "granular".into());
         }
         schema.into()
     }

@@ -6,21 +6,28 @@ use crate::model::Object;
 use crate::{Map as JsonMap, Value, json};
 
 /// The structs that are unions, each with its discriminator. All other fields are the members.
-const UNIONS: [(&str, Option<&str>); 6] = [
+const UNIONS: [(&str, Option<&str>); 8] = [
     ("io.k8s.api.core.v1.AppArmorProfile", Some("type")),
     ("io.k8s.api.core.v1.PodSchedulingGroup", None),
     ("io.k8s.api.core.v1.SeccompProfile", Some("type")),
     ("io.k8s.api.flowcontrol.v1.LimitResponse", Some("type")),
     ("io.k8s.api.flowcontrol.v1.PriorityLevelConfigurationSpec", Some("type")),
     ("io.k8s.api.flowcontrol.v1.Subject", Some("kind")),
+    ("io.k8s.api.lifecycle.v1alpha1.EvictionRequestTarget", None),
+    ("io.k8s.api.lifecycle.v1alpha1.EvictionTarget", None),
 ];
 
-/// In every version of `scheduling.k8s.io`, the structs whose names end like this are unions without a discriminator.
+/// In every version of `scheduling.k8s.io`, the structs whose names end like this are unions without a discriminator,
+/// except for the empty ones that are their members.
 const SCHEDULING_UNIONS: [&str; 3] = ["PodGroupSchedulingPolicy", "DisruptionMode", ".PodGroupTemplateReference"];
 
 /// Returns the `x-kubernetes-unions` of a struct.
 pub(super) fn unions(object: &Object) -> Option<Value> {
     let name = object.name();
+    if object.fields().is_empty() {
+        return None;
+    }
+
     let discriminator = match name.strip_prefix("io.k8s.api.scheduling.") {
         Some(name) => SCHEDULING_UNIONS.iter().any(|end| name.ends_with(end)).then_some(None)?,
         None => UNIONS.into_iter().find(|(union, _)| *union == name)?.1,
@@ -39,6 +46,11 @@ pub(super) fn unions(object: &Object) -> Option<Value> {
     }
     union.insert("fields-to-discriminateBy", members.into());
     Some(json!([union]))
+}
+
+/// Whether a struct declares that it is granular, as all are that say nothing.
+pub(super) fn is_marked_granular(object: &Object) -> bool {
+    object.name() == "io.k8s.api.lifecycle.v1alpha1.ResponderStatus"
 }
 
 /// Adds the list type of a field of bytes, which the catalog does not treat as a list.

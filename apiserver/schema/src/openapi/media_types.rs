@@ -1,6 +1,7 @@
 //! The media types that an operation consumes and produces.
 
 use super::operations::{Body, Operation, ResponseBody};
+use crate::changes::Change;
 use crate::features::{Features, Gate};
 
 pub(super) const ANY: &str = "*/*";
@@ -27,9 +28,9 @@ pub(super) fn produces(operation: &Operation, features: Features) -> Vec<&'stati
     let mut types = match operation.handler {
         Handler::Fixed(only) => return vec![only],
         Handler::Custom => return vec![JSON, YAML],
-        Handler::Groups => return vec![JSON, YAML, PROTOBUF],
+        Handler::Groups if !features.has(Change::CBOR_GROUP_DISCOVERY) => return vec![JSON, YAML, PROTOBUF],
         Handler::Log => vec!["text/plain", JSON, YAML, PROTOBUF],
-        Handler::BuiltIn | Handler::Resources => vec![JSON, YAML, PROTOBUF],
+        Handler::BuiltIn | Handler::Groups | Handler::Resources => vec![JSON, YAML, PROTOBUF],
     };
 
     let has_cbor = features.enabled(Gate::CBORServingAndStorage);
