@@ -1,4 +1,4 @@
-//! An apply clears a struct that its manager owns by setting it to `null`, as from Kubernetes 1.36.3.
+//! An apply clears a struct that its manager owns by setting it to `null` or `{}`, as from Kubernetes 1.36.3.
 
 use kuorum_schema::{Value, json};
 
@@ -19,6 +19,30 @@ async fn null_clears_a_nullable_field_unless_another_manager_owns_a_part() {
     apply(json!({"a": 1})).await.is(200);
     server.patch(PATH, MERGE, &json!({"spec": {"part": {"b": 2}}})).await.is(200);
     assert_eq!(apply(Value::Null).await.is(200).json()["spec"], json!({"part": {"b": 2}}));
+}
+
+#[tokio::test]
+async fn an_emptied_object_becomes_null_or_its_default() {
+    const PATH: &str = "/apis/example.com/v1/namespaces/default/widgets/w?fieldManager=test";
+    let server = Server::start().await;
+    let a = json!({"a": {"type": "integer"}});
+    let nullable = json!({"type": "object", "nullable": true, "required": ["a"], "properties": a.clone()});
+    let properties = json!({
+        "nullable": nullable.clone(),
+        "map": {"type": "object", "additionalProperties": nullable},
+        "defaulted": {"type": "object", "default": {"a": 7}, "properties": a.clone()},
+        "plain": {"type": "object", "properties": a},
+    });
+    create_crd(&server, &widget_crd(json!({"type": "object", "properties": properties}))).await;
+    let apply = async |part: Value| {
+        let spec =
+            json!({"nullable": part.clone(), "map": {"k": part.clone()}, "defaulted": part.clone(), "plain": part});
+        server.patch(PATH, APPLY, &widget("w", spec)).await
+    };
+
+    apply(json!({"a": 1})).await.is(201);
+    let emptied = apply(json!({})).await.is(200).json();
+    assert_eq!(emptied["spec"], json!({"nullable": null, "map": {"k": null}, "defaulted": {"a": 7}, "plain": {}}));
 }
 
 #[tokio::test]

@@ -149,8 +149,8 @@ fn merge_lists(relation: Relation<'_>, live: &Value, config: &Value) -> Value {
     Value::from(out)
 }
 
-/// Removes the members of `set` from `value`. An emptied container stays unless it is a member itself. Upstream:
-/// `TypedValue.RemoveItems`.
+/// Removes the members of `set` from `value`. An emptied container stays unless it is a member itself, and becomes
+/// `null` where [`nulls_emptied`] holds. Upstream: `TypedValue.RemoveItems`.
 pub fn remove(schema: &Schema, value: Value, set: &FieldSet) -> Value {
     if set.is_empty() {
         return value;
@@ -164,10 +164,13 @@ fn remove_fields(typed: TypeUse<'_>, value: Value, set: &Tree) -> Value {
         (Relation::Struct(_) | Relation::Map(_) | Relation::Deduced, Value::Object(members)) => {
             let mut kept = Map::new();
             for (name, value) in members {
-                let typed = || child_type(relation, &name);
-                if let Some(value) = remove_from_child(typed, value, set.get(field_key(&name))) {
-                    kept.insert(name, value);
-                }
+                let node = set.get(field_key(&name));
+                let Some(value) = remove_from_child(|| child_type(relation, &name), value, node) else {
+                    continue;
+                };
+
+                let is_nulled = node.is_some() && is_empty(&value) && nulls_emptied(typed.schema, &name);
+                kept.insert(name, if is_nulled { Value::Null } else { value });
             }
             Value::Object(kept)
         }
@@ -192,6 +195,18 @@ fn remove_fields(typed: TypeUse<'_>, value: Value, set: &Tree) -> Value {
     }
 }
 
+/// Returns whether a member of a custom resource is nullable or has a default, which then replaces the `null`. Upstream
+/// turns every emptied container into `null`, except in 1.36.0 to 1.36.2, and then rejects the other members.
+fn nulls_emptied(parent: &Schema, name: &Key) -> bool {
+    match parent.node() {
+        Node::Object(object) if object.custom => object
+            .field(name)
+            .is_some_and(|field| field.keeps_null || field.default().is_some()),
+        Node::Map(map) => map.pointer_values && !map.drops_null,
+        _ => false,
+    }
+}
+
 /// Removes the fields of the set node `node` from a map entry or list item. Returns `None` if the whole value is
 /// removed.
 fn remove_from_child<'s>(typed: impl FnOnce() -> TypeUse<'s>, value: Value, node: Option<&Value>) -> Option<Value> {
@@ -203,7 +218,7 @@ fn remove_from_child<'s>(typed: impl FnOnce() -> TypeUse<'s>, value: Value, node
 }
 
 /// Replaces each emptied list or map in `pruned` with `null` where the configuration has `null`. An empty struct would
-/// lack its required fields. Upstream's `RemoveItems` does so for every emptied one, except in 1.36.0 to 1.36.2.
+/// lack its required fields.
 pub(super) fn clear_nulled(typed: TypeUse<'_>, config: &Value, pruned: &mut Value) {
     // Parts without a null stay shared with the live object.
     if !contains_null(config) {
