@@ -109,6 +109,7 @@ pub(crate) fn decode_any(json: &[u8]) -> Result<Value, DecodeError> {
         node: Node::Any(AnyKind::Json),
         go_type: "interface {}".into(),
         enum_values: Box::default(),
+        keeps_mistyped: false,
     };
     Ok(decode_json(json, &any)?.value)
 }

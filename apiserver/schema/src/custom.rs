@@ -48,6 +48,7 @@ pub fn compile(group: &str, version: &str, kind: &str, open_api_v3_schema: &Valu
         node: Node::Object(object),
         go_type,
         enum_values: Box::default(),
+        keeps_mistyped: false,
     })
 }
 
@@ -271,6 +272,7 @@ pub fn compile_value(json: &Value) -> Arc<Schema> {
             node: Node::Any(AnyKind::Json),
             go_type,
             enum_values: Box::default(),
+            keeps_mistyped: false,
         });
     }
 
@@ -319,7 +321,8 @@ pub fn compile_value(json: &Value) -> Arc<Schema> {
         .collect();
     let is_formatted = json["type"] == "string" && json["format"].as_str().is_some_and(|format| format != "byte");
     let go_type = Text::Borrowed(if is_formatted { FORMATTED_STRING } else { UNTYPED });
-    let schema = Schema { node, go_type, enum_values };
+    let keeps_mistyped = json[PRESERVE_UNKNOWN_FIELDS] == true;
+    let schema = Schema { node, go_type, keeps_mistyped, enum_values };
     shared_scalar(&schema).unwrap_or_else(|| Arc::new(schema))
 }
 
@@ -330,7 +333,7 @@ fn shared_scalar(schema: &Schema) -> Option<Arc<Schema>> {
 
     let Node::Scalar(kind) = &schema.node else { return None };
     let index = KINDS.iter().position(|candidate| candidate == kind)?;
-    let is_plain = schema.go_type() == UNTYPED && schema.enum_values.is_empty();
+    let is_plain = schema.go_type() == UNTYPED && schema.enum_values.is_empty() && !schema.keeps_mistyped;
     is_plain.then(|| Arc::clone(&SCHEMAS[index]))
 }
 
@@ -362,6 +365,7 @@ fn scalar(kind: ScalarKind) -> Arc<Schema> {
         node: Node::Scalar(kind),
         go_type: Text::Borrowed("string"),
         enum_values: Box::default(),
+        keeps_mistyped: false,
     })
 }
 
@@ -374,6 +378,7 @@ fn untyped(node: Node) -> Arc<Schema> {
         node,
         go_type: Text::Borrowed(UNTYPED),
         enum_values: Box::default(),
+        keeps_mistyped: false,
     })
 }
 
@@ -433,6 +438,18 @@ mod tests {
                 .preserve_unknown_fields()
         );
         assert_eq!(schema.at_path(&["metadata", "labels"]).unwrap().go_type(), "map[string]string");
+    }
+
+    #[test]
+    fn a_mistyped_value_keeps_its_members_if_unknown_fields_are_preserved() {
+        for kind in ["string", "array"] {
+            for (preserves, expected) in [(true, json!({"a": 1})), (false, json!({}))] {
+                let field = json!({"type": kind, "x-kubernetes-preserve-unknown-fields": preserves});
+                let schema = compile_value(&json!({"type": "object", "properties": {"x": field}}));
+                let decoded = decode_json(br#"{"x":{"a":1}}"#, &schema).unwrap();
+                assert_eq!(decoded.value["x"], expected, "{kind}");
+            }
+        }
     }
 
     #[test]

@@ -368,9 +368,10 @@ impl<'s, 't> Decoder<'s, 't> {
     fn wrong_type(&mut self, schema: &Schema) -> ValueResult {
         if self.lenient {
             // Metadata and preserved fields are exempt from pruning.
-            let is_exempt = schema
-                .as_object()
-                .is_some_and(|object| object.preserve_unknown_fields || !object.custom);
+            let is_exempt = schema.keeps_mistyped
+                || schema
+                    .as_object()
+                    .is_some_and(|object| object.preserve_unknown_fields || !object.custom);
             return if is_exempt {
                 self.decode_any()
             } else {

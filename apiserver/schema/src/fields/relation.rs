@@ -76,6 +76,7 @@ pub(super) fn deduced() -> TypeUse<'static> {
         node: Node::Any(AnyKind::Json),
         go_type: "interface {}".into(),
         enum_values: Box::default(),
+        keeps_mistyped: false,
     });
     TypeUse { schema: &ANY, atomic: false }
 }

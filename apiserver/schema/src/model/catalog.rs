@@ -166,7 +166,12 @@ fn parse_type(catalog: &Catalog, source: &'static str, extras: &Extras) -> Schem
         let enum_values = listed(cell(4), '|')
             .map(|(value, releases)| (Text::Borrowed(value), releases))
             .collect();
-        return Schema { node, go_type: Text::Borrowed(cell(2)), enum_values };
+        return Schema {
+            node,
+            go_type: Text::Borrowed(cell(2)),
+            enum_values,
+            keeps_mistyped: false,
+        };
     }
 
     let mut object = Object::new(Text::Borrowed(cell(1)), parse_fields(catalog, lines).into());
@@ -179,6 +184,7 @@ fn parse_type(catalog: &Catalog, source: &'static str, extras: &Extras) -> Schem
         node: Node::Object(object),
         go_type: Text::Borrowed(cell(2)),
         enum_values: Box::default(),
+        keeps_mistyped: false,
     }
 }
 
@@ -316,7 +322,12 @@ fn parse_ref(catalog: &Catalog, token: &'static str, extras: &Extras) -> TypeRef
     }
 
     let (node, go_type) = parse_node(catalog, token, extras);
-    TypeRef::Inline(Arc::new(Schema { node, go_type, enum_values: Box::default() }))
+    TypeRef::Inline(Arc::new(Schema {
+        node,
+        go_type,
+        enum_values: Box::default(),
+        keeps_mistyped: false,
+    }))
 }
 
 /// Parses a type token into its node and its Go type name.
@@ -400,7 +411,12 @@ fn shared_scalar(token: &str) -> Option<Arc<Schema>> {
         tokens
             .map(|token| {
                 let (node, go_type) = scalar_node(token);
-                Arc::new(Schema { node, go_type, enum_values: Box::default() })
+                Arc::new(Schema {
+                    node,
+                    go_type,
+                    enum_values: Box::default(),
+                    keeps_mistyped: false,
+                })
             })
             .collect()
     });

@@ -21,6 +21,9 @@ pub struct Schema {
     pub(crate) go_type: Text,
     /// The values allowed by the published schema. Empty if unrestricted.
     pub(crate) enum_values: Box<[(Text, Releases)]>,
+    /// A custom resource's `x-kubernetes-preserve-unknown-fields`, which also spares a value of another type from
+    /// pruning.
+    pub(crate) keeps_mistyped: bool,
 }
 
 /// The kind of value that a [`Schema`] describes.
