@@ -7,6 +7,7 @@ use std::cell::{Cell, OnceCell};
 
 use crate::authorizer::{AuthorizationCheck, Decision};
 use crate::budget::Budget;
+use crate::dialect::Dialect;
 use crate::error::Error;
 use crate::eval::{Evaluator, Resolver};
 use crate::program::Program;
@@ -23,6 +24,7 @@ pub struct Activation<'a> {
     variables: &'a [(String, Program)],
     computed: Vec<OnceCell<EvalResult<'a>>>,
     decisions: &'a [(AuthorizationCheck, Decision)],
+    dialect: Dialect,
     pending_check: OnceCell<AuthorizationCheck>,
     /// `None` once the budget is exceeded.
     units_left: Cell<Option<u64>>,
@@ -32,21 +34,19 @@ pub struct Activation<'a> {
 
 impl<'a> Activation<'a> {
     pub fn new(
-        inputs: &[(&'a str, &'a kuorum_schema::Value)],
+        inputs: &[(&'a str, Value<'a>)],
         variables: &'a [(String, Program)],
         decisions: &'a [(AuthorizationCheck, Decision)],
         units: u64,
+        dialect: Dialect,
     ) -> Self {
         let builtins = [("variables", Value::Variables), ("authorizer", Value::Authorizer(Default::default()))];
         Activation {
-            inputs: inputs
-                .iter()
-                .map(|(name, json)| (*name, Value::dynamic(json)))
-                .chain(builtins)
-                .collect(),
+            inputs: inputs.iter().cloned().chain(builtins).collect(),
             variables,
             computed: vec![OnceCell::new(); variables.len()],
             decisions,
+            dialect,
             pending_check: OnceCell::new(),
             units_left: Cell::new(Some(units)),
             units_pending: Cell::new(0),
@@ -75,7 +75,7 @@ impl<'a> Activation<'a> {
         }
 
         let budget = Budget::new(Budget::PER_CALL);
-        let result = Evaluator::new(&program.plan, &self.inputs, &budget)
+        let result = Evaluator::new(&program.plan, &self.inputs, &budget, self.dialect)
             .with_resolver(self, depth)
             .eval(&program.plan.root);
         self.units_left
@@ -128,12 +128,12 @@ mod tests {
     #[test]
     fn authorization_check_is_pending_until_decided_and_is_charged() {
         let expression = program("authorizer.group('apps').resource('deployments').check('get').allowed() || false");
-        let first = Activation::new(&[], &[], &[], 500_000);
+        let first = Activation::new(&[], &[], &[], 500_000, Dialect::LATEST);
         assert_matches!(first.evaluate(&expression), Err(Error::OverBudget));
         let decisions = [(first.pending_check().unwrap(), Decision { allowed: true, ..Decision::default() })];
         assert_eq!((decisions[0].0.verb.as_str(), decisions[0].0.group.as_deref()), ("get", Some("apps")));
 
-        let second = Activation::new(&[], &[], &decisions, 500_000);
+        let second = Activation::new(&[], &[], &decisions, 500_000, Dialect::LATEST);
         assert_eq!((second.evaluate(&expression).unwrap().as_bool(), second.is_over_budget()), (Some(true), false));
         second.evaluate(&expression).unwrap();
         assert!(second.is_over_budget());
@@ -152,7 +152,7 @@ mod tests {
         let variables: Vec<_> = (0..5000).map(|i| (format!("v{i}"), program(&doubled(i)))).collect();
         let near = program("variables.v40 == 1099511627776");
         let far = program("variables.v4999");
-        let activation = Activation::new(&[], &variables, &[], 10_000);
+        let activation = Activation::new(&[], &variables, &[], 10_000, Dialect::LATEST);
         assert_eq!(activation.evaluate(&near).unwrap().as_bool(), Some(true));
         assert!(
             activation
@@ -171,7 +171,7 @@ mod tests {
             i => format!("lists.range(1000).size() > 0 && variables.v{}", i + 1),
         };
         let variables: Vec<_> = (0..=20).map(|i| (format!("v{i}"), program(&link(i)))).collect();
-        let activation = Activation::new(&[], &variables, &[], 5_000);
+        let activation = Activation::new(&[], &variables, &[], 5_000, Dialect::LATEST);
         let error = activation.evaluate(&variables[0].1).map(drop).unwrap_err().to_string();
         assert!(error.contains("cost limit exceeded"), "{error}");
         assert!(activation.is_over_budget());
@@ -183,7 +183,7 @@ mod tests {
         let variables = [("a".to_owned(), program("true"))];
         for source in ["variables.a", "has(variables.a)", "variables.?a.orValue(false)", "dyn(variables)['a']"] {
             let program = program(source);
-            let activation = Activation::new(&[], &variables, &[], 100);
+            let activation = Activation::new(&[], &variables, &[], 100, Dialect::LATEST);
             assert_eq!(activation.evaluate(&program).unwrap().as_bool(), Some(true), "{source}");
         }
     }

@@ -60,9 +60,15 @@ pub fn check(source: &str, scope: &Scope) -> Result<Type, String> {
     check_type(source, scope, &[])
 }
 
-/// Like [`check`], but also requires one of the `expected` result types, unless that list is empty.
+/// Like [`check`], but also requires one of the `expected` result types, unless that list is empty. Only an
+/// expression that must return a patch may build one. Upstream: `HasPatchTypes`.
 pub fn check_type(source: &str, scope: &Scope, expected: &[Type]) -> Result<Type, String> {
-    let (parsed, checked) = compile(source, scope.variables(), Extensions::Mutations, scope.libraries)?;
+    let extensions = if expected.iter().any(Type::is_mutation) {
+        Extensions::Mutations
+    } else {
+        Extensions::None
+    };
+    let (parsed, checked) = compile(source, scope.variables(), extensions, scope.libraries)?;
     let inferred = &checked.types[parsed.root.id];
     let actual = inferred.to_public();
     if expected.is_empty() || expected.iter().any(|expected| actual.satisfies(expected)) {
@@ -97,7 +103,7 @@ pub(crate) fn compile(
     libraries: Libraries,
 ) -> Result<(Parsed, CheckedTypes), String> {
     let failed = |reason: String| format!("compilation failed: {reason}");
-    let parsed = parse::parse(source, extensions).map_err(failed)?;
+    let parsed = parse::parse(source, extensions, libraries.dialect).map_err(failed)?;
     let (checked, mut errors) = Checker::new(parsed.node_count, variables, extensions, libraries).run(&parsed.root);
     if errors.is_empty() {
         let units = if extensions.is_for_devices() {

@@ -13,6 +13,7 @@ use self::size::{EntrySizes, SizeEstimate, ValuePath};
 use crate::ast::{Call, Comprehension, Expr, Literal, Node};
 use crate::check::infer::CheckedTypes;
 use crate::declarations::Cost;
+use crate::dialect::Dialect;
 use crate::types::Ty;
 
 /// The cost per character of a string traversal.
@@ -27,7 +28,7 @@ const STRUCT_COST: u64 = 40;
 pub(crate) type SizeLimits<'a> = &'a dyn Fn(&[&str]) -> Option<u64>;
 
 /// Returns the worst-case cost of one evaluation.
-pub(crate) fn estimate(root: &Node, checked: &CheckedTypes, limits: SizeLimits<'_>) -> u64 {
+pub(crate) fn estimate(root: &Node, checked: &CheckedTypes, limits: SizeLimits<'_>, dialect: Dialect) -> u64 {
     let node_count = checked.types.len();
     let paths = vec![None; node_count];
     let sizes = vec![None; node_count];
@@ -35,6 +36,7 @@ pub(crate) fn estimate(root: &Node, checked: &CheckedTypes, limits: SizeLimits<'
     Estimator {
         checked,
         limits,
+        dialect,
         variables: HashMap::new(),
         paths,
         sizes,
@@ -66,6 +68,7 @@ impl Operand<'_> {
 struct Estimator<'a> {
     checked: &'a CheckedTypes,
     limits: SizeLimits<'a>,
+    dialect: Dialect,
     /// By name, the innermost last.
     variables: HashMap<&'a str, Vec<LocalVariable<'a>>>,
     // Indexed by node ID.

@@ -5,6 +5,7 @@ use std::sync::{Arc, LazyLock};
 
 use kuorum_schema::features::Release;
 
+use crate::dialect::Dialect;
 use crate::types::Ty;
 
 /// Functions and macros in addition to the base environment.
@@ -12,7 +13,7 @@ use crate::types::Ty;
 pub enum Extensions {
     #[default]
     None,
-    /// `jsonpatch.escapeKey`, `Object{…}` and `JSONPatch{…}`, for mutating policies.
+    /// `jsonpatch.escapeKey`, `Object{…}` and `JSONPatch{…}`, for the mutations of a policy.
     Mutations,
     /// `cel.bind`, for device selectors.
     Bindings,
@@ -41,6 +42,8 @@ pub enum Cost {
     Format,
     /// One traversal of all items of the target, or of the whole string.
     Elements,
+    /// Like [`Cost::Elements`], but a target of another type is estimated as a list.
+    Includes,
     ToBytes,
     ToString,
     Quote,
@@ -49,6 +52,8 @@ pub enum Cost {
     InList,
     Contains,
     Matches,
+    /// `matches(text, pattern)`, which has a constant cost before cel-go 0.29.
+    GlobalMatches,
     Find,
     Replace,
     Split,
@@ -167,8 +172,7 @@ const FUNCTIONS: &[(&str, &str, Cost)] = &[
     ("indexOf lastIndexOf", "list(A).(A) int; string.(string) int; string.(string, int) int", Cost::Elements),
     ("join", "list(string).() string; list(string).(string) string", Cost::Join),
     ("lowerAscii upperAscii trim", "string.() string", Cost::Copy),
-    // The global form has a constant cost, regardless of the string.
-    ("matches", "(string, string) bool", ONE),
+    ("matches", "(string, string) bool", Cost::GlobalMatches),
     ("matches", "string.(string) bool", Cost::Matches),
     ("replace", "string.(string, string) string; string.(string, string, int) string", Cost::Replace),
     ("split", "string.(string) list(string); string.(string, int) list(string)", Cost::Split),
@@ -184,7 +188,7 @@ const FUNCTIONS: &[(&str, &str, Cost)] = &[
     // Lists, sets and optionals.
     ("distinct", "list(A).() list(A)", Cost::Distinct),
     ("flatten", "list(list(A)).() list(A); list(dyn).(int) list(dyn)", Cost::Flatten),
-    ("includes", "dyn.(dyn) bool", Cost::Elements),
+    ("includes", "dyn.(dyn) bool", Cost::Includes),
     ("isSorted", "list(int).() bool; list(uint).() bool; list(double).() bool; list(bool).() bool; \
         list(duration).() bool; list(timestamp).() bool; list(string).() bool; list(bytes).() bool", Cost::Elements),
     ("min max", "list(int).() int; list(uint).() uint; list(double).() double; list(bool).() bool; \
@@ -266,7 +270,7 @@ const FUNCTIONS: &[(&str, &str, Cost)] = &[
     ("reason error", "decision.() string", ONE),
 ];
 
-/// Available only in mutating policies.
+/// Available only in the mutations of a policy.
 const ESCAPE_KEY: (&str, &str, Cost) = ("jsonpatch.escapeKey", "(string) string", Cost::Copy);
 
 /// The `includes` that device selectors had before the base environment did. It costs a device's most attribute values.
@@ -325,6 +329,12 @@ pub fn is_namespaced(function: &str, extensions: Extensions) -> bool {
 }
 
 impl Overload {
+    /// Returns whether `dialect` has this overload of `function`. cel-go declared `duration(int)` up to 0.26, although
+    /// every call of it failed.
+    pub fn is_declared(&self, function: &str, dialect: Dialect) -> bool {
+        dialect < Dialect::V0_29 || !matches!((function, self.args.as_slice()), ("duration", [Ty::Int]))
+    }
+
     fn parse(signature: &'static str, cost: Cost) -> Overload {
         let mut parser = SignatureParser { rest: signature, params: 0 };
         let target = (!signature.starts_with('(')).then(|| parser.parse_type());

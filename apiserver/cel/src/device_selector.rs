@@ -55,8 +55,10 @@ fn compile(source: &str, features: Features) -> Result<(Ty, u64), String> {
         false => (Type::ProtobufAny, Extensions::Bindings),
     };
     let variables = vec![("device", device(attribute, features))];
-    let (parsed, checked) = check::compile(source, variables, extensions, Libraries::for_new_expressions(features))?;
-    Ok((checked.types[parsed.root.id].clone(), cost::estimate(&parsed.root, &checked, &size_max)))
+    let libraries = Libraries::for_new_expressions(features);
+    let (parsed, checked) = check::compile(source, variables, extensions, libraries)?;
+    let cost = cost::estimate(&parsed.root, &checked, &size_max, libraries.dialect);
+    Ok((checked.types[parsed.root.id].clone(), cost))
 }
 
 fn is_scalar(result: &Ty) -> bool {

@@ -17,6 +17,7 @@ pub(crate) use self::plan::Plan;
 use crate::ast::{Call, Expr, ListItem, Literal, MapEntry, Node, Struct, operators as names};
 use crate::authorizer::AuthorizationCheck;
 use crate::budget::{Budget, ITEM_STEPS};
+use crate::dialect::Dialect;
 use crate::error::Error;
 use crate::functions::{self, format_value};
 use crate::patterns::Patterns;
@@ -49,6 +50,7 @@ pub(crate) struct Evaluator<'a, 'e> {
     /// result.
     variables: Vec<(&'a str, EvalResult<'a>)>,
     budget: &'e Budget,
+    dialect: Dialect,
     /// Set when evaluating for a policy or a webhook.
     resolver: Option<&'e dyn Resolver<'a>>,
     /// The number of nodes under evaluation, including those of expressions that are waiting for this one.
@@ -84,12 +86,13 @@ enum RootCost {
 }
 
 impl<'a, 'e> Evaluator<'a, 'e> {
-    pub fn new(plan: &'a Plan, variables: &[(&'a str, Value<'a>)], budget: &'e Budget) -> Self {
+    pub fn new(plan: &'a Plan, variables: &[(&'a str, Value<'a>)], budget: &'e Budget, dialect: Dialect) -> Self {
         let variables = variables.iter().map(|(name, value)| (*name, Ok(value.clone()))).collect();
         Evaluator {
             plan,
             variables,
             budget,
+            dialect,
             resolver: None,
             depth: 0,
             in_constant: false,
@@ -324,8 +327,10 @@ impl<'a, 'e> Evaluator<'a, 'e> {
                 return match self.eval(target)? {
                     Value::Optional(None) => self.eval(other),
                     Value::Optional(Some(value)) if call.function == "orValue" => Ok((*value).clone()),
-                    // Non-optional values pass through too, because published policies rely on it.
-                    value => Ok(value),
+                    value @ Value::Optional(_) => Ok(value),
+                    // Published policies rely on other values passing through, which ends with cel-go 0.29.
+                    value if self.dialect < Dialect::V0_29 => Ok(value),
+                    _ => Err(Error::no_overload()),
                 };
             }
             // Membership in a constant list has no cost of its own.
@@ -353,7 +358,7 @@ impl<'a, 'e> Evaluator<'a, 'e> {
         self.budget.spend_steps(all.iter().map(|value| value.read_steps()).sum())?;
 
         // Charge in advance where possible, so that a call that is too expensive is never made.
-        let before = cost::argument_cost(cost, &all, self.budget)?;
+        let before = cost::argument_cost(cost, &all, self.budget, self.dialect)?;
         self.spend(before)?;
 
         let result = match (target, args) {
@@ -374,6 +379,7 @@ impl<'a, 'e> Evaluator<'a, 'e> {
                 arguments: args,
                 patterns: &self.patterns,
                 budget: self.budget,
+                dialect: self.dialect,
             }),
         };
 

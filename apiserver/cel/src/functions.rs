@@ -13,6 +13,7 @@ mod time;
 use kuorum_schema::gofmt;
 
 use crate::budget::{Budget, ITEM_STEPS};
+use crate::dialect::Dialect;
 use crate::error::Error;
 use crate::patterns::Patterns;
 use crate::types::TYPES;
@@ -30,6 +31,7 @@ pub(crate) struct FunctionCall<'c, 'a> {
     pub arguments: &'c [Value<'a>],
     pub patterns: &'c Patterns<'a>,
     pub budget: &'c Budget,
+    pub dialect: Dialect,
 }
 
 /// Functions that neither parse nor copy their arguments.

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use crate::ast::{Expr, Literal};
 use crate::check::{Scope, Type, check_type};
 use crate::schema::escape;
-use crate::{Budget, Value as Cel};
+use crate::{Budget, Dialect, Value as Cel};
 use kuorum_schema::Value;
 
 /// A compilation or evaluation error.
@@ -143,10 +143,12 @@ impl Program {
             add_escaped_keys(variable.to_mut(), &self.escaped_names);
         }
 
+        // The configuration is in force before the cluster's release is known. The older dialect has fewer errors, so
+        // it locks nobody out whom any release admits.
         let budget = Budget::new(Budget::PER_CALL);
         let value = self
             .program
-            .evaluate(&[(self.variable.name(), Cel::dynamic(&variable))], &budget);
+            .evaluate(&[(self.variable.name(), Cel::dynamic(&variable))], &budget, Dialect::V0_26);
         let value = value.map_err(|error| CelError::Evaluate(error.to_string()))?;
         value.to_json().map_err(CelError::Evaluate)
     }

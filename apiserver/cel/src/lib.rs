@@ -10,6 +10,7 @@
 // Plain data.
 mod ast;
 pub mod authorizer;
+mod dialect;
 mod error;
 mod schema;
 
@@ -40,6 +41,7 @@ mod rule;
 
 pub use activation::Activation;
 pub use budget::Budget;
+pub use dialect::Dialect;
 pub use error::Error;
 pub use libraries::Libraries;
 pub use program::Program;

@@ -4,22 +4,32 @@
 use kuorum_schema::features::{Features, Release};
 
 use crate::declarations::Extensions;
+use crate::dialect::Dialect;
 
-/// The CEL libraries of a Kubernetes release.
+/// The CEL libraries that an expression is checked against.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Libraries(Release);
+pub struct Libraries {
+    /// The latest release whose functions it may use.
+    functions: Release,
+    pub(crate) dialect: Dialect,
+}
 
 impl Libraries {
-    /// For expressions that are already stored.
-    pub const ALL: Libraries = Libraries(Release::LATEST);
+    /// Those of the latest release.
+    pub const ALL: Libraries = Libraries { functions: Release::LATEST, dialect: Dialect::LATEST };
+
+    pub fn for_stored_expressions(features: Features) -> Libraries {
+        Libraries { dialect: Dialect::of(features), ..Libraries::ALL }
+    }
 
     /// Returns the libraries that `--min-compatibility-version` allows.
     pub fn for_new_expressions(features: Features) -> Libraries {
-        features.min_compatibility().map(Libraries).unwrap_or_default()
+        let functions = features.min_compatibility().unwrap_or(Libraries::default().functions);
+        Libraries { functions, dialect: Dialect::of(features) }
     }
 
     pub(crate) fn allows(self, function: &str, extensions: Extensions) -> bool {
-        introduced_in(function, extensions).is_none_or(|release| release <= self.0)
+        introduced_in(function, extensions).is_none_or(|release| release <= self.functions)
     }
 }
 
@@ -27,7 +37,7 @@ impl Default for Libraries {
     /// Upstream's default for the latest release. It also holds while an earlier one is served, because upstream's
     /// rule protects a downgrade, and only a restore lowers a cluster's version.
     fn default() -> Libraries {
-        Libraries(Release::LATEST.previous())
+        Libraries { functions: Release::LATEST.previous(), ..Libraries::ALL }
     }
 }
 

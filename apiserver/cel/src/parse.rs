@@ -8,6 +8,7 @@ mod tree;
 
 use crate::ast::Node;
 use crate::declarations::Extensions;
+use crate::dialect::Dialect;
 
 /// Maximum length of an expression, in characters. Longer ones are rejected before parsing.
 const LENGTH_MAX: usize = 100_000;
@@ -75,7 +76,7 @@ pub struct Parsed {
 ///
 /// # Errors
 /// The syntax errors, each with the source line and a caret under its position.
-pub fn parse(source: &str, extensions: Extensions) -> Result<Parsed, String> {
+pub fn parse(source: &str, extensions: Extensions, dialect: Dialect) -> Result<Parsed, String> {
     let length = source.chars().count();
     if length > LENGTH_MAX {
         let reason = format!("expression code point size exceeds limit: size: {length}, limit {LENGTH_MAX}");
@@ -85,7 +86,7 @@ pub fn parse(source: &str, extensions: Extensions) -> Result<Parsed, String> {
     let mut errors = Errors::default();
     let tokens = lexer::tokenize(source, &mut errors);
     let tokens = tokens::Tokens::new(source, tokens, errors);
-    tree::Parser::new(tokens, extensions)
+    tree::Parser::new(tokens, extensions, dialect)
         .run()
         .map_err(|errors| errors.format(source))
 }

@@ -6,6 +6,7 @@ use crate::ast::{Expr, Literal, Node, operators};
 use crate::budget::Budget;
 use crate::check::infer::{CheckedTypes, Checker};
 use crate::declarations::Extensions;
+use crate::dialect::Dialect;
 use crate::error::Error;
 use crate::eval::{Evaluator, Plan};
 use crate::parse::{self, Parsed};
@@ -45,8 +46,8 @@ impl Program {
     }
 
     fn with_variables(source: &str, variables: Vec<(&str, Ty)>) -> Result<Self, String> {
-        let parsed =
-            parse::parse(source, Extensions::Stored).map_err(|reason| format!("compilation failed: {reason}"))?;
+        let parsed = parse::parse(source, Extensions::Stored, Dialect::LATEST)
+            .map_err(|reason| format!("compilation failed: {reason}"))?;
         // The expression was type-checked when it was stored. Only overload resolution is needed here.
         let (checked, _) = Checker::lenient(parsed.node_count, variables, Extensions::Stored).run(&parsed.root);
         Ok(Self::assemble(source, parsed, &checked))
@@ -61,12 +62,12 @@ impl Program {
     }
 
     /// Returns the error of a constant subexpression or pattern that would fail in every evaluation.
-    pub(crate) fn constant_error(&self) -> Option<Error> {
+    pub(crate) fn constant_error(&self, dialect: Dialect) -> Option<Error> {
         let budget = Budget::new(Budget::PER_CALL);
         let mut failed = None;
         self.plan.root.visit(&mut |node| {
             if failed.is_none() && matches!(node.expr, Expr::Call(_)) && self.plan.constant[node.id] {
-                failed = Evaluator::new(&self.plan, &[], &budget).eval(node).err();
+                failed = Evaluator::new(&self.plan, &[], &budget, dialect).eval(node).err();
             }
         });
         failed.or_else(|| self.plan.patterns.first_error())
@@ -102,8 +103,13 @@ impl Program {
     ///
     /// # Errors
     /// An operation failed on these values, or the budget was exceeded.
-    pub fn evaluate<'a>(&'a self, variables: &[(&'a str, Value<'a>)], budget: &Budget) -> Result<Value<'a>, Error> {
-        Evaluator::new(&self.plan, variables, budget).eval(&self.plan.root)
+    pub fn evaluate<'a>(
+        &'a self,
+        variables: &[(&'a str, Value<'a>)],
+        budget: &Budget,
+        dialect: Dialect,
+    ) -> Result<Value<'a>, Error> {
+        Evaluator::new(&self.plan, variables, budget, dialect).eval(&self.plan.root)
     }
 }
 

@@ -34,12 +34,12 @@ impl Rule {
         let variables = rule_variables(schema, old_is_optional);
         let (parsed, checked) = check::compile(source, variables, Extensions::None, libraries)?;
         let program = Program::assemble(source, parsed, &checked);
-        if let Some(reason) = program.constant_error() {
+        if let Some(reason) = program.constant_error(libraries.dialect) {
             return Err(format!("program instantiation failed: {reason}"));
         }
 
         let returns = checked.types[program.plan.root.id].to_public();
-        let cost = cost::estimate(&program.plan.root, &checked, &|path| size_max(schema, path));
+        let cost = cost::estimate(&program.plan.root, &checked, &|path| size_max(schema, path), libraries.dialect);
         Ok(Rule { returns, cost, uses_old_self: program.uses(OLD_SELF) })
     }
 }

@@ -4,6 +4,7 @@ pub(crate) mod address;
 pub(crate) mod cidr;
 mod entries;
 pub(crate) mod equality;
+mod go;
 pub(crate) mod semver;
 pub(crate) mod typed;
 
@@ -15,7 +16,7 @@ use std::rc::Rc;
 use kuorum_schema::quantity::Quantity;
 use kuorum_schema::time::Timestamp;
 use kuorum_schema::url::Url;
-use kuorum_schema::{Map as JsonMap, Value as Json};
+use kuorum_schema::{Map as JsonMap, Schema as GoType, Value as Json};
 
 use self::cidr::Cidr;
 pub(crate) use self::entries::Entries;
@@ -90,12 +91,21 @@ impl Deref for Text<'_> {
 #[derive(Clone, Debug)]
 pub enum List<'a> {
     Json { items: &'a [Json], schema: &'a Schema, kind: &'a ListKind },
+    Go { items: &'a [Json], item_type: &'a GoType },
     Built { items: Rc<[Value<'a>]>, kind: &'a ListKind, depth: usize },
 }
 
 #[derive(Clone, Debug)]
 pub enum Map<'a> {
-    Json { members: &'a JsonMap, schema: &'a Schema },
+    Json {
+        members: &'a JsonMap,
+        schema: &'a Schema,
+    },
+    /// A struct or a map of a built-in object.
+    Go {
+        members: &'a JsonMap,
+        go_type: &'a GoType,
+    },
     Built(Rc<Entries<'a>>),
 }
 
@@ -263,7 +273,7 @@ impl<'a> List<'a> {
 
     pub fn len(&self) -> usize {
         match self {
-            List::Json { items, .. } => items.len(),
+            List::Json { items, .. } | List::Go { items, .. } => items.len(),
             List::Built { items, .. } => items.len(),
         }
     }
@@ -271,6 +281,7 @@ impl<'a> List<'a> {
     pub fn get(&self, index: usize) -> Option<Value<'a>> {
         match self {
             List::Json { items, schema, .. } => items.get(index).map(|item| Value::from_json(item, schema)),
+            List::Go { items, item_type } => items.get(index).map(|item| Value::from_go(item, Some(item_type))),
             List::Built { items, .. } => items.get(index).cloned(),
         }
     }
@@ -283,9 +294,20 @@ impl<'a> List<'a> {
 impl<'a> Map<'a> {
     pub fn len(&self) -> usize {
         match self {
-            Map::Json { members, .. } => members.len(),
+            Map::Json { members, .. } | Map::Go { members, .. } => members.len(),
             Map::Built(entries) => entries.as_slice().len(),
         }
+    }
+
+    /// Returns whether this is an object with members that expressions cannot read, because they are `null` or have no
+    /// type.
+    pub(crate) fn hides_members(&self) -> bool {
+        let Map::Json { members, schema: Schema { kind: Kind::Object(fields), .. } } = self else {
+            return false;
+        };
+        members
+            .iter()
+            .any(|(name, value)| value.is_null() || field_by_json_name(fields, name).is_none())
     }
 
     /// Looks up a map key, or a field by its CEL name.
@@ -293,7 +315,13 @@ impl<'a> Map<'a> {
         let (members, schema, name) = match (self, key) {
             (Map::Built(entries), key) => return Ok(entries.get(key, budget)?.cloned()),
             (Map::Json { members, schema }, Value::String(name)) => (*members, *schema, &**name),
-            (Map::Json { .. }, _) => return Ok(None),
+            (Map::Go { members, go_type }, Value::String(name)) => {
+                budget.spend_steps(key.read_steps())?;
+                return Ok(members
+                    .get(&**name)
+                    .map(|value| Value::from_go(value, go::member_type(go_type, name))));
+            }
+            (Map::Json { .. } | Map::Go { .. }, _) => return Ok(None),
         };
 
         budget.spend_steps(key.read_steps())?;
@@ -323,6 +351,9 @@ impl<'a> Map<'a> {
                     Kind::Map(values) => Some((key, Value::from_json(value, values))),
                     _ => Some((key, Value::dynamic(value))),
                 }
+            })),
+            Map::Go { members, go_type } => Box::new(members.iter().map(|(name, value)| {
+                (Value::String(Text::Borrowed(name)), Value::from_go(value, go::member_type(go_type, name)))
             })),
             Map::Built(entries) => Box::new(entries.as_slice().iter().cloned()),
         }

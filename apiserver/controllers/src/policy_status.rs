@@ -55,7 +55,8 @@ impl Controller for PolicyStatusController {
             return Ok(Action::Done);
         }
 
-        let warnings = warnings(&self.app.kinds.load().registry, policy.spec());
+        let libraries = Libraries::for_stored_expressions(self.app.features());
+        let warnings = warnings(&self.app.kinds.load().registry, libraries, policy.spec());
         let status = policy.status_mut().or_insert();
         status.type_checking_mut().or_insert().expression_warnings_mut().set(warnings);
         status.observed_generation_mut().set(generation);
@@ -67,7 +68,7 @@ impl Controller for PolicyStatusController {
     }
 }
 
-fn warnings(registry: &Registry, spec: &ValidatingAdmissionPolicySpec) -> Vec<Value> {
+fn warnings(registry: &Registry, libraries: Libraries, spec: &ValidatingAdmissionPolicySpec) -> Vec<Value> {
     let (group, version) = group_version(spec.param_kind().api_version()).unwrap_or_default();
     let params = registry
         .kind(group, version, spec.param_kind().kind())
@@ -88,7 +89,7 @@ fn warnings(registry: &Registry, spec: &ValidatingAdmissionPolicySpec) -> Vec<Va
             names: variables::UNTYPED_WITH_PARAMS,
             typed: variables::typed(),
             kinds: &kinds,
-            libraries: Libraries::ALL,
+            libraries,
             ..Scope::default()
         };
 

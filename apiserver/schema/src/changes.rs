@@ -96,6 +96,12 @@ impl Change {
     pub const NON_SCALAR_SET_WARNING: Self = Self(Release::new(37));
     /// The cost estimate of a CRD's rule uses the maximum length of `metadata.name` and `metadata.generateName`.
     pub const BOUNDED_NAMES_IN_CEL_COST: Self = Self(Release::new(37));
+    /// CEL has the syntax, results and costs of cel-go 0.29 instead of 0.26.
+    pub const CEL_GO_0_29: Self = Self(Release::new(37));
+    /// Policies and match conditions read built-in objects as Go values, and no longer as their JSON.
+    pub const GO_VALUES_IN_POLICIES: Self = Self(Release::new(37));
+    /// The error for a failed precondition in the deletion of a CRD starts in lower case.
+    pub const LOWER_CASE_CRD_PRECONDITION: Self = Self(Release::new(37));
     /// The values of a capacity range with a step must be between 0 and 2^63 - 1.
     pub const BOUNDED_CAPACITY_RANGES: Self = Self(Release::new(37));
     /// The name of a device's attribute has at most one slash. Tolerations are limited in number, and validated in

@@ -20,6 +20,7 @@ mod bad_input;
 mod basics;
 mod beta_versions;
 mod built_in_controllers;
+mod cel_dialects;
 mod cel_rules;
 mod census;
 mod charges;

@@ -5,7 +5,7 @@
 use std::sync::{Arc, LazyLock};
 
 use kuorum_cel::check::{self, Scope};
-use kuorum_cel::{Budget, Error, Program, Rule, Schema, SchemaLevel, Value};
+use kuorum_cel::{Budget, Dialect, Error, Program, Rule, Schema, SchemaLevel, Value};
 use kuorum_fuzz::{Step, add_generated_seeds, add_recorded_seeds};
 use kuorum_schema::{Value as Json, json};
 use libfuzzer_sys::fuzz_target;
@@ -77,7 +77,7 @@ fn evaluate(source: &str) -> Option<Result<Option<Json>, Error>> {
     let program = Program::parse_rule(source, &SCHEMA, false).ok()?;
     let variables = ["self", "oldSelf", "object"].map(|name| (name, Value::from_json(&OBJECT, &SCHEMA)));
     let result = program
-        .evaluate(&variables, &Budget::new(COST_MAX))
+        .evaluate(&variables, &Budget::new(COST_MAX), Dialect::LATEST)
         .map(|value| value.to_json().ok());
     Some(result).filter(|result| *result != Err(Error::OverBudget))
 }

@@ -3,11 +3,14 @@
 use kuorum_apiserver_access::auth::{User, authorizer};
 use kuorum_auth::authn::service_account::group_names;
 use kuorum_cel::authorizer::{AuthorizationCheck, Decision};
-use kuorum_cel::{Activation, Program};
-use kuorum_schema::Value;
-use kuorum_schema::api::Items;
+use kuorum_cel::{Activation, Dialect, Program, Value as Cel};
+use kuorum_schema::api::admission_v1::AdmissionRequest;
 use kuorum_schema::api::admissionregistration_v1::MatchCondition;
+use kuorum_schema::api::core_v1::Namespace;
+use kuorum_schema::api::{Items, Struct};
+use kuorum_schema::changes::Change;
 use kuorum_schema::request::{Attributes, GuardError, Selector, Undecided};
+use kuorum_schema::{Schema, Value};
 
 use super::versioned::VersionedRequest;
 use crate::{Review, aggregate};
@@ -63,7 +66,11 @@ impl Expression {
 pub struct Inputs<'a> {
     pub review: &'a Review<'a>,
     pub versioned: &'a VersionedRequest,
+    /// The Go type of the object and the old object, unless they are read as JSON.
+    pub object_type: Option<&'a Schema>,
     pub params: &'a Value,
+    /// The Go type of built-in parameters.
+    pub params_type: Option<&'a Schema>,
     pub namespace: &'a Value,
     pub variables: &'a [(String, Program)],
 }
@@ -73,7 +80,13 @@ impl<'a> Inputs<'a> {
         Inputs {
             review,
             versioned,
+            object_type: if versioned.is_unstructured {
+                None
+            } else {
+                versioned.schema.as_deref()
+            },
             params: &Value::Null,
+            params_type: None,
             namespace: &Value::Null,
             variables: &[],
         }
@@ -104,6 +117,20 @@ impl<'a> Inputs<'a> {
         errors.pop().map_or(Ok(true), |error| Err(GuardError::Failed(error)))
     }
 
+    /// Upstream: `newActivation`.
+    fn values(&self) -> [(&'a str, Cel<'a>); 5] {
+        let has_go_values = self.review.request.app.features().has(Change::GO_VALUES_IN_POLICIES);
+        let VersionedRequest { object, old, request, .. } = self.versioned;
+        [
+            ("object", object, self.object_type),
+            ("oldObject", old, self.object_type),
+            ("request", request, Some(AdmissionRequest::catalog_type())),
+            ("params", self.params, self.params_type),
+            ("namespaceObject", self.namespace, Some(Namespace::catalog_type())),
+        ]
+        .map(|(name, json, go_type)| (name, Cel::from_go(json, if has_go_values { go_type } else { None })))
+    }
+
     async fn evaluate_with_budget(
         &self,
         budget: u64,
@@ -113,21 +140,13 @@ impl<'a> Inputs<'a> {
             return Ok(Vec::new());
         }
 
-        let VersionedRequest { object, old, request, .. } = self.versioned;
-        let inputs = [
-            ("object", object),
-            ("oldObject", old),
-            ("request", request),
-            ("params", self.params),
-            ("namespaceObject", self.namespace),
-        ];
-
+        let dialect = Dialect::of(self.review.request.app.features());
         let mut decisions = Vec::new();
         // Evaluation restarts after each authorizer check. A check is so costly that the budget allows only a few
         // iterations.
         loop {
             let check = {
-                let activation = Activation::new(&inputs, self.variables, &decisions, budget);
+                let activation = Activation::new(&self.values(), self.variables, &decisions, budget, dialect);
                 let results = expressions.iter().map(|expression| expression.evaluate(&activation)).collect();
                 if activation.is_over_budget() {
                     return Err(GuardError::Failed(EvaluationError::OverBudget));

@@ -104,7 +104,7 @@ async fn mutate(
 ) -> Result<(), ApiError> {
     let EvaluationPlan { mut invocations, denials } =
         EvaluationPlan::build(&matched, review, Some(object), old).await?;
-    for invocation in invocations.iter_mut().filter(|invocation| !invocation.has_custom_params) {
+    for invocation in invocations.iter_mut().filter(|invocation| invocation.params_type.is_some()) {
         drop_type_meta(&mut invocation.params);
     }
 
@@ -180,10 +180,12 @@ impl<'a> MutationPass<'a> {
                 .versions
                 .get(review, invocation.version, Some(self.object), self.old)
                 .await?;
-            let evaluated = invocation
-                .inputs(review, &versioned)
-                .evaluate(std::slice::from_ref(expression))
-                .await;
+            let mut inputs = invocation.inputs(review, &versioned);
+            // Upstream reads the objects of a mutation as JSON, unless match conditions have read them as Go values.
+            if invocation.policy.conditions.is_empty() {
+                inputs.object_type = None;
+            }
+            let evaluated = inputs.evaluate(std::slice::from_ref(expression)).await;
 
             let patched = match evaluated {
                 Ok(mut results) => results

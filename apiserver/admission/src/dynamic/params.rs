@@ -15,12 +15,12 @@ use kuorum_cache::{Namespaces, Object, Resource, StoreError};
 use kuorum_diagnostics::foreign_text::Secrecy;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::object_meta;
-use kuorum_schema::Value;
 use kuorum_schema::api::admissionregistration_v1::{self, ParamKind};
 use kuorum_schema::changes::Change;
 use kuorum_schema::fields::take_managed_fields;
 use kuorum_schema::request::{GuardError, Undecided};
 use kuorum_schema::selector::Selector;
+use kuorum_schema::{Schema, Value};
 
 use self::extension::ExtensionKind;
 use super::matching::parse_selector;
@@ -60,11 +60,11 @@ impl ParamSource {
         }
     }
 
-    /// Whether expressions see the objects without a schema.
-    pub fn is_unstructured(&self) -> bool {
+    /// Returns the Go type of the objects, or `None` if they are unstructured.
+    pub fn go_type(&self) -> Option<Arc<Schema>> {
         match self {
-            ParamSource::Store(kind) => kind.is_unstructured(),
-            ParamSource::Extension(_) => true,
+            ParamSource::Store(kind) if !kind.is_unstructured() => Some(Arc::clone(&kind.schema)),
+            _ => None,
         }
     }
 }

@@ -13,7 +13,6 @@ use kuorum_diagnostics::foreign_text::Secrecy;
 use kuorum_kinds::descriptor::Backend;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::object_meta;
-use kuorum_schema::Value;
 use kuorum_schema::api::admissionregistration_v1::{
     ParamKind, ValidatingAdmissionPolicy, ValidatingAdmissionPolicyBinding, Variable,
 };
@@ -21,6 +20,7 @@ use kuorum_schema::api::meta_v1::PartialObjectMetadata;
 use kuorum_schema::fields::take_managed_fields;
 use kuorum_schema::request::{GuardError, Undecided};
 use kuorum_schema::value::ToValue;
+use kuorum_schema::{Schema, Value};
 use serde::Deserialize;
 
 use super::configuration::{ConfigurationCache, Index, Matched};
@@ -79,7 +79,8 @@ pub struct Invocation<'a, R> {
     pub binding: &'a Binding,
     pub version: &'a Arc<Kind>,
     pub params: Value,
-    pub has_custom_params: bool,
+    /// The Go type of built-in parameters.
+    pub params_type: Option<Arc<Schema>>,
     /// Of the object and the parameters together.
     secrecy: Secrecy,
     namespace: Value,
@@ -247,7 +248,7 @@ impl<'a, R> EvaluationPlan<'a, R> {
             Some(reference) => Some(ParamSource::resolve(review.request, ParamKind::of(reference)).await?),
             None => None,
         };
-        let has_custom_params = source.as_ref().is_some_and(ParamSource::is_unstructured);
+        let params_type = source.as_ref().and_then(ParamSource::go_type);
         let secrecy = review.secrecy().max(
             source
                 .as_ref()
@@ -276,7 +277,7 @@ impl<'a, R> EvaluationPlan<'a, R> {
                 binding,
                 version,
                 params,
-                has_custom_params,
+                params_type: params_type.clone(),
                 secrecy,
                 namespace: namespace.clone(),
             };
@@ -325,11 +326,11 @@ pub fn drop_type_meta(object: &mut Value) {
 impl<'a, R> Invocation<'a, R> {
     pub fn inputs<'i>(&'i self, review: &'i Review<'i>, versioned: &'i VersionedRequest) -> Inputs<'i> {
         Inputs {
-            review,
-            versioned,
             params: &self.params,
+            params_type: self.params_type.as_deref(),
             namespace: &self.namespace,
             variables: &self.policy.variables,
+            ..Inputs::new(review, versioned)
         }
     }
 

@@ -282,7 +282,8 @@ impl<'a> Checker<'a> {
     fn resolve_overloads(&mut self, node: &Node, call: &Call, overloads: &'static [Overload], arg_types: &[Ty]) -> Ty {
         let mut result: Option<Ty> = None;
         for overload in overloads {
-            if overload.method != call.target.is_some() || overload.args.len() != arg_types.len() {
+            let has_shape = overload.method == call.target.is_some() && overload.args.len() == arg_types.len();
+            if !has_shape || !overload.is_declared(&call.function, self.libraries.dialect) {
                 continue;
             }
 

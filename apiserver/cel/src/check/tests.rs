@@ -38,7 +38,10 @@ fn expressions_have_types() {
     let patches = [Type::List(Box::new(Type::Patch))];
     for (source, message) in [
         ("[JSONPatch{op: 'remove', path: '/x'}]", ""),
-        ("[]", ""),
+        ("[]", "must evaluate to list(JSONPatch) but got list(dyn)"),
+        ("object.patches.map(p, p)", "must evaluate to list(JSONPatch) but got list(dyn)"),
+        ("has(object.x) ? [JSONPatch{op: 'remove', path: '/x'}] : []", ""),
+        ("has(object.x) ? [] : [JSONPatch{op: 'remove', path: '/x'}]", ""),
         ("object.items.map(i, JSONPatch{op: 'remove', path: i})", ""),
         ("'x'", "must evaluate to list(JSONPatch) but got string"),
     ] {
@@ -52,6 +55,8 @@ fn errors_point_at_the_source() {
     for (source, message) in [
         ("1 +", "ERROR: <input>:1:4: Syntax error: mismatched input '<EOF>'"),
         ("foo.bar == 1", "ERROR: <input>:1:1: undeclared reference to 'foo' (in container '')\n | foo.bar == 1\n | ^"),
+        ("Object{} == Object{}", "ERROR: <input>:1:7: undeclared reference to 'Object'"),
+        ("jsonpatch.escapeKey('a') == 'a'", "ERROR: <input>:1:1: undeclared reference to 'jsonpatch'"),
         ("'foo' == foo", "ERROR: <input>:1:10: undeclared reference to 'foo'"),
         ("object.x.nope()", "ERROR: <input>:1:14: undeclared reference to 'nope' (in container '')"),
         ("variables.zz == 1", "ERROR: <input>:1:10: undefined field 'zz'\n | variables.zz == 1\n | .........^"),

@@ -4,6 +4,7 @@ use super::size::{SizeEstimate, ValuePath, scaled};
 use super::{Estimator, LIST_COST, Operand, REGEX_COST, STRUCT_COST, TRAVERSAL_COST};
 use crate::ast::{Expr, Literal, Node};
 use crate::declarations::Cost;
+use crate::dialect::Dialect;
 use crate::types::Ty;
 
 /// The size of an IP address in bytes.
@@ -38,7 +39,11 @@ impl<'a> Estimator<'a> {
                 let size = a.size().plus(b.size());
                 (if cost == Cost::Concat { size.cost(TRAVERSAL_COST) } else { 1 }, Some(size))
             }
-            (Cost::Elements, Some(target), _) => (self.elements_cost(target), None),
+            (Cost::Includes, Some(target), _) if self.item(target).is_none() => (target.size().max, None),
+            (Cost::Elements | Cost::Includes, Some(target), _) => (self.elements_cost(target), None),
+            (Cost::GlobalMatches, _, [text, pattern]) if self.dialect >= Dialect::V0_29 => {
+                (search_cost(text.size(), pattern.size()), None)
+            }
             (Cost::Join, Some(target), _) => self.estimate_join(target, args.first()),
             (Cost::Equal, _, [a, b]) => (self.equality_cost(a, b), None),
             _ => estimate_from_sizes(cost, target, args),
@@ -98,11 +103,6 @@ fn estimate_from_sizes(cost: Cost, target: Option<&Operand<'_>>, args: &[Operand
     let arg = |at: usize| args.get(at).map_or(SizeEstimate::UNKNOWN, Operand::size);
     // Functions without a target take the string as their first argument.
     let target = target.map_or_else(|| arg(0), Operand::size);
-    // A pattern is tried at every position of the string.
-    let search = || {
-        let steps = target.plus(SizeEstimate::exactly(1)).cost(TRAVERSAL_COST);
-        steps.saturating_mul(arg(0).cost(REGEX_COST))
-    };
 
     // The cost of building a list of `size` items at `per_item` each.
     let list = |per_item: f64, size: SizeEstimate| (size.cost(per_item).saturating_add(1 + LIST_COST), Some(size));
@@ -126,8 +126,8 @@ fn estimate_from_sizes(cost: Cost, target: Option<&Operand<'_>>, args: &[Operand
         Cost::Affix => (arg(0).cost(TRAVERSAL_COST), None),
         Cost::InList => (arg(1).max, None),
         Cost::Contains => (target.cost(TRAVERSAL_COST).saturating_mul(arg(0).cost(TRAVERSAL_COST)), None),
-        Cost::Matches => (search(), None),
-        Cost::Find => (search(), Some(SizeEstimate { min: 0, max: target.max })),
+        Cost::Matches => (search_cost(target, arg(0)), None),
+        Cost::Find => (search_cost(target, arg(0)), Some(SizeEstimate { min: 0, max: target.max })),
         Cost::Replace => (target.cost(2.0 * TRAVERSAL_COST), Some(replaced_size(target, arg(0), arg(1)))),
         Cost::Split => {
             let limit = args.get(1).and_then(|limit| literal(limit.node));
@@ -188,6 +188,12 @@ fn estimate_from_sizes(cost: Cost, target: Option<&Operand<'_>>, args: &[Operand
         // The remaining costs depend on more than sizes.
         _ => (1, None),
     }
+}
+
+/// A pattern is tried at every position of the text.
+fn search_cost(text: SizeEstimate, pattern: SizeEstimate) -> u64 {
+    let steps = text.plus(SizeEstimate::exactly(1)).cost(TRAVERSAL_COST);
+    steps.saturating_mul(pattern.cost(REGEX_COST))
 }
 
 fn sort_factor(strings: bool) -> f64 {

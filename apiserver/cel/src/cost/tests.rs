@@ -1,8 +1,9 @@
 //! Compares cost estimates with those of kube-apiserver 1.36, for each function and schema limit.
 
+use kuorum_schema::features::{Features, Release};
 use kuorum_schema::{Value, json};
 
-use crate::{Rule, Schema, SchemaLevel};
+use crate::{Libraries, Rule, Schema, SchemaLevel};
 
 fn schema(name: &str) -> Value {
     let part = json!({"type": "object", "properties": {"name": {"type": "string", "maxLength": 8},
@@ -28,10 +29,11 @@ fn schema(name: &str) -> Value {
 }
 
 fn check(rules: &[(&str, &str, u64)]) {
+    let libraries = Libraries::for_new_expressions(Features::defaults(Release::new(36)));
     let mut failures = Vec::new();
     for (name, source, cost) in rules {
         let schema = Schema::from_openapi(&schema(name), SchemaLevel::Value).unwrap();
-        match Rule::check(source, &schema, false, crate::Libraries::default()) {
+        match Rule::check(source, &schema, false, libraries) {
             Ok(rule) if rule.cost == *cost => {}
             Ok(rule) => failures.push(format!("{source} on {name}: {} instead of {cost}", rule.cost)),
             Err(reason) => failures.push(format!("{source}: {reason}")),

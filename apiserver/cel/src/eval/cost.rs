@@ -2,6 +2,7 @@
 
 use crate::budget::Budget;
 use crate::declarations::{Cost, Overload};
+use crate::dialect::Dialect;
 use crate::error::Error;
 use crate::value::Value;
 
@@ -22,6 +23,7 @@ impl Cost {
                 | Cost::Copy
                 | Cost::Traverse(_)
                 | Cost::Elements
+                | Cost::Includes
                 | Cost::Find
                 | Cost::Replace
                 | Cost::Split
@@ -50,7 +52,7 @@ pub(super) fn result_cost(cost: Cost, result: &Value<'_>) -> u64 {
 }
 
 /// Returns the part of a call's cost that is known before the call. `args` starts with the target, if any.
-pub(super) fn argument_cost(cost: Cost, args: &[&Value<'_>], budget: &Budget) -> Result<u64, Error> {
+pub(super) fn argument_cost(cost: Cost, args: &[&Value<'_>], budget: &Budget, dialect: Dialect) -> Result<u64, Error> {
     let length = |at: usize| args.get(at).map_or(0, |arg| length(arg));
     let search = |text: u64, pattern: u64| scaled(text + 1, TRAVERSAL_COST).saturating_mul(scaled(pattern, REGEX_COST));
     let list = |factor: f64, size: u64| ((size as f64 * factor) as u64).saturating_add(1 + LIST_COST);
@@ -63,14 +65,16 @@ pub(super) fn argument_cost(cost: Cost, args: &[&Value<'_>], budget: &Budget) ->
 
     Ok(match cost {
         Cost::Fixed(cost) => cost,
+        Cost::Affix if dialect >= Dialect::V0_29 => scaled(length(1), TRAVERSAL_COST),
+        Cost::GlobalMatches if dialect < Dialect::V0_29 => 1,
         Cost::Copy | Cost::Format | Cost::ToBytes | Cost::ToString | Cost::Quote | Cost::Affix => {
             scaled(length(0), TRAVERSAL_COST)
         }
         Cost::Traverse(times) => scaled(length(0), f64::from(times) * TRAVERSAL_COST),
-        Cost::Elements => args.first().map_or(Ok(0), |value| traversal_cost(value, budget))?,
+        Cost::Elements | Cost::Includes => args.first().map_or(Ok(0), |value| traversal_cost(value, budget))?,
         Cost::InList => length(1),
         Cost::Contains => scaled(length(0), TRAVERSAL_COST).saturating_mul(scaled(length(1), TRAVERSAL_COST)),
-        Cost::Matches | Cost::Find => search(length(0), length(1)),
+        Cost::Matches | Cost::GlobalMatches | Cost::Find => search(length(0), length(1)),
         Cost::Replace | Cost::Split => scaled(length(0), 2.0 * TRAVERSAL_COST),
         Cost::Join => 0,
         Cost::Concat => scaled(length(0) + length(1), TRAVERSAL_COST),

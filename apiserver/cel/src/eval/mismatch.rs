@@ -1,7 +1,7 @@
 //! The errors for values whose runtime type does not fit an operation, in cel-go's words.
 
 use crate::ast::operators::{
-    ADD, DIVIDE, GREATER, GREATER_EQUALS, IN, LESS, LESS_EQUALS, MODULO, MULTIPLY, NEGATE, NOT, SUBTRACT,
+    ADD, DIVIDE, EQUALS, GREATER, GREATER_EQUALS, IN, LESS, LESS_EQUALS, MODULO, MULTIPLY, NEGATE, NOT, SUBTRACT,
 };
 use crate::error::Error;
 use crate::value::Value;
@@ -13,7 +13,7 @@ use crate::value::Value;
 pub(super) fn no_overload(function: &str, args: &[&Value<'_>]) -> Error {
     let first = args.first().map_or("", |first| first.type_name());
     let supported_by: &[&str] = match function {
-        IN | NOT | "contains" | "startsWith" | "endsWith" | "containsIP" | "containsCIDR" => {
+        EQUALS | IN | NOT | "contains" | "startsWith" | "endsWith" | "containsIP" | "containsCIDR" => {
             return Error::no_overload();
         }
         LESS | LESS_EQUALS | GREATER | GREATER_EQUALS => &["int", "uint", "double", "bytes", "bool"],

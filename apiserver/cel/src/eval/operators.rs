@@ -25,6 +25,7 @@ pub(super) fn binary<'a>(operator: &str, a: &Value<'a>, b: &Value<'a>, budget: &
     };
 
     match operator {
+        operators::EQUALS if a.rejects_comparison(b) => Err(Error::no_overload()),
         operators::EQUALS => Ok(Value::Bool(a.equals(b, budget)?)),
         operators::NOT_EQUALS => Ok(Value::Bool(!a.equals(b, budget)?)),
         operators::LESS => ordered(Ordering::is_lt),

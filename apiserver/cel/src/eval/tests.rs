@@ -137,6 +137,7 @@ impl<'a> ReferenceEvaluator<'a> {
                     arguments,
                     patterns,
                     budget,
+                    dialect: Dialect::V0_26,
                 })
             }
         }
@@ -197,7 +198,7 @@ fn assert_agreement(source: &str) -> bool {
     };
     let expected =
         reference.eval(&program.plan.root, &variables.iter().map(|(name, value)| (*name, Ok(value.clone()))).collect());
-    let actual = program.evaluate(&variables, &Budget::new(Budget::PER_CALL));
+    let actual = program.evaluate(&variables, &Budget::new(Budget::PER_CALL), Dialect::V0_26);
     let printed = |result: &EvalResult<'_>| result.as_ref().ok().map(|value| (value.type_name(), format_value(value)));
     assert_eq!(printed(&actual), printed(&expected), "{source}");
     actual.is_ok()

@@ -246,6 +246,7 @@ fn format_element(value: &Value<'_>) -> Result<String, String> {
             let items: Vec<String> = list.iter().map(|item| format_element(&item)).collect::<Result<_, _>>()?;
             format!("[{}]", items.join(", "))
         }
+        Value::Map(map) if map.hides_members() => return Err("no formatting function for unknown".to_owned()),
         Value::Map(map) => {
             let entry = |(key, value): (Value<'_>, Value<'_>)| {
                 Ok(format!("{}:{}", format_element(&key)?, format_element(&value)?))

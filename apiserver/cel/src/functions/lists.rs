@@ -5,9 +5,10 @@ use std::cmp::Ordering;
 use super::{FunctionCall, numbers};
 use crate::ast::operators;
 use crate::budget::{Budget, ITEM_STEPS};
+use crate::dialect::Dialect;
 use crate::error::Error;
 use crate::value::equality::{all, position};
-use crate::value::{Entries, EvalResult, List, Value};
+use crate::value::{Entries, EvalResult, List, Map, Value};
 
 pub(super) fn call<'a>(call: &FunctionCall<'_, 'a>) -> Option<EvalResult<'a>> {
     let budget = call.budget;
@@ -25,9 +26,7 @@ pub(super) fn call<'a>(call: &FunctionCall<'_, 'a>) -> Option<EvalResult<'a>> {
             Some(Ok(Value::optional(Some(value.clone()).filter(|value| !is_zero(value)))))
         }
         (None, "optional.unwrap", [Value::List(list)]) => Some(list_method(list, "unwrapOpt", &[], budget)),
-        (None, "lists.range", [Value::Int(count)]) => {
-            Some(Ok(Value::list((0..*count).take(budget.item_limit()).map(Value::Int))))
-        }
+        (None, "lists.range", [Value::Int(count)]) => Some(range(call, *count)),
         (None, "sets.contains", [Value::List(a), Value::List(b)]) => Some(contains_all(a, b, budget).map(Value::Bool)),
         (None, "sets.equivalent", [Value::List(a), Value::List(b)]) => {
             Some(all([(a, b), (b, a)], |(a, b)| contains_all(a, b, budget)).map(Value::Bool))
@@ -38,6 +37,13 @@ pub(super) fn call<'a>(call: &FunctionCall<'_, 'a>) -> Option<EvalResult<'a>> {
         }
         _ => None,
     }
+}
+
+fn range<'a>(call: &FunctionCall<'_, 'a>, count: i64) -> EvalResult<'a> {
+    if count < 0 && call.dialect >= Dialect::V0_29 {
+        return Err(Error::new(format!("lists.range: size must be non-negative, got {count}")));
+    }
+    Ok(Value::list((0..count).take(call.budget.item_limit()).map(Value::Int)))
 }
 
 fn contains_all<'a>(a: &List<'a>, b: &List<'a>, budget: &Budget) -> Result<bool, Error> {
@@ -58,6 +64,8 @@ fn size<'a>(value: &Value<'a>) -> EvalResult<'a> {
 fn is_zero(value: &Value<'_>) -> bool {
     match value {
         Value::Null => true,
+        // Upstream's wrappers of Go values do not tell whether they are empty.
+        Value::List(List::Go { .. }) | Value::Map(Map::Go { .. }) => false,
         Value::Bool(value) => !value,
         Value::Int(value) => *value == 0,
         Value::Uint(value) => *value == 0,

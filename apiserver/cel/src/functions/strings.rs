@@ -5,6 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use kuorum_schema::pattern::Pattern;
 
 use super::{FunctionCall, format, format_value};
+use crate::dialect::Dialect;
 use crate::error::Error;
 use crate::value::{EvalResult, Value};
 
@@ -57,7 +58,7 @@ fn method<'a>(call: &FunctionCall<'_, 'a>, text: &str) -> Option<EvalResult<'a>>
                 None => Err(Error::new(format!("index out of range: {at}"))),
             }
         }
-        ("indexOf" | "lastIndexOf", [Value::String(part), from @ ..]) => index_of(call.function, text, part, from),
+        ("indexOf" | "lastIndexOf", [Value::String(part), from @ ..]) => index_of(call, text, part, from),
         ("substring", [Value::Int(start), end @ ..]) => substring(text, *start, end),
         ("replace", [Value::String(old), Value::String(new), rest @ ..]) => limit(rest).and_then(|limit| {
             let count = text.matches(&**old).take(limit).count();
@@ -117,25 +118,26 @@ fn search<'a>(
     find: impl FnOnce(&Pattern) -> Value<'a>,
 ) -> EvalResult<'a> {
     let source = pattern.as_text()?;
-    // Slightly less than cel-go charges for the method. cel-go does not charge the global `matches` by size.
+    // Slightly less than cel-go charges for the method. cel-go 0.26 does not charge the global form by size.
     call.budget
         .spend_steps((text.len() as u64).saturating_mul(source.len() as u64) / 2)?;
     call.patterns.with_regex(source, call.budget, find)
 }
 
 /// `indexOf` and `lastIndexOf`, in characters.
-fn index_of<'a>(function: &str, text: &str, part: &str, from: &[Value<'a>]) -> EvalResult<'a> {
+fn index_of<'a>(call: &FunctionCall<'_, 'a>, text: &str, part: &str, from: &[Value<'a>]) -> EvalResult<'a> {
     let start = match from.first().map(Value::as_int).transpose()? {
         None => None,
-        Some(at) if part.is_empty() => return Ok(Value::Int(at)),
+        Some(at) if part.is_empty() && call.dialect < Dialect::V0_29 => return Ok(Value::Int(at)),
         Some(at @ ..0) => return Err(Error::new(format!("index out of range: {at}"))),
+        Some(at) if part.is_empty() => return Ok(Value::Int(at.min(text.chars().count() as i64))),
         Some(at) => match text.char_indices().nth(at as usize) {
             None => return Ok(Value::Int(-1)),
             Some((start, _)) => Some(start),
         },
     };
 
-    let found = if function == "indexOf" {
+    let found = if call.function == "indexOf" {
         let start = start.unwrap_or(0);
         text[start..].find(part).map(|at| start + at)
     } else {

@@ -6,6 +6,7 @@ use kuorum_schema::time_zones;
 
 use super::FunctionCall;
 use super::numbers::conversion_error;
+use crate::dialect::Dialect;
 use crate::error::Error;
 use crate::value::typed::utc_offset;
 use crate::value::{EvalResult, TIMESTAMP_RANGE, Value};
@@ -23,6 +24,9 @@ pub(super) fn call<'a>(call: &FunctionCall<'_, 'a>) -> Option<EvalResult<'a>> {
         (None, "timestamp", [Value::Int(seconds)]) => Some(within_range(Timestamp { seconds: *seconds, nanos: 0 }, 0)),
         (None, "timestamp", [Value::Time(..)]) | (None, "duration", [Value::Duration(_)]) => {
             call.arguments.first().cloned().map(Ok)
+        }
+        (None, "duration", [Value::Int(_)]) if call.dialect < Dialect::V0_29 => {
+            Some(Err(Error::new("type conversion error from 'int' to 'google.protobuf.Duration'")))
         }
         (None, "duration", [Value::String(text)]) => {
             let parsed = parse_go_duration(text).map(Value::Duration);

@@ -10,8 +10,8 @@ use crate::ast::Literal;
 pub enum Token {
     /// An identifier or reserved word.
     Ident(String),
-    /// A field name in backticks. The grammar has it, but kube-apiserver does not allow it.
-    QuotedIdent,
+    /// A field name in backticks, without them.
+    QuotedIdent(String),
     /// The digits of an integer, without its sign.
     Int(String),
     Uint(u64),
@@ -30,7 +30,7 @@ impl Token {
     pub fn kind(&self) -> &'static str {
         match self {
             Token::Ident(_) => "IDENTIFIER",
-            Token::QuotedIdent => "ESC_IDENTIFIER",
+            Token::QuotedIdent(_) => "ESC_IDENTIFIER",
             Token::Int(_) => "NUM_INT",
             Token::Uint(_) => "NUM_UINT",
             Token::Double(_) => "NUM_FLOAT",
@@ -92,7 +92,7 @@ fn lex(rest: &str) -> Lexed {
                 .count();
             let is_closed = length > 0 && name.get(length) == Some(&b'`');
             if is_closed {
-                Ok((Token::QuotedIdent, length + 2))
+                Ok((Token::QuotedIdent(rest[1..=length].to_owned()), length + 2))
             } else {
                 Err(length + 1)
             }

@@ -6,7 +6,7 @@ use super::*;
 use crate::ast::{Expr, Literal};
 
 fn root(source: &str) -> Expr {
-    parse(source, Extensions::None)
+    parse(source, Extensions::None, Dialect::LATEST)
         .unwrap_or_else(|reason| panic!("{source}: {reason}"))
         .root
         .expr
@@ -79,7 +79,7 @@ fn errors_point_at_the_source() {
         ("99999999999999999999", "ERROR: <input>:1:1: invalid int literal"),
         ("é", "ERROR: <input>:1:1: Syntax error: token recognition error at: 'é'"),
     ] {
-        let actual = parse(source, Extensions::None).err().unwrap_or_default();
+        let actual = parse(source, Extensions::None, Dialect::LATEST).err().unwrap_or_default();
         assert!(actual.starts_with(expected), "{source}: {actual}");
     }
 }
@@ -91,7 +91,7 @@ fn syntax_errors_are_those_of_cel_go() {
     let mut differences = Vec::new();
     for line in include_str!("syntax_errors.tsv").lines() {
         let (source, expected) = line.split_once('\t').unwrap();
-        let errors = parse(source, Extensions::None).err().unwrap_or_default();
+        let errors = parse(source, Extensions::None, Dialect::V0_26).err().unwrap_or_default();
         let errors: Vec<_> = errors
             .lines()
             .filter_map(|line| line.strip_prefix("ERROR: <input>:1:"))
@@ -110,14 +110,16 @@ fn excessive_nesting_is_rejected() {
     let chain = |link: &str| "a".to_owned() + &link.repeat(5000);
     let doubled = "a".to_owned() + &".optMap(b, b)".repeat(200);
     for source in [deep("(", ")"), deep("[", "]"), deep("!(", ")"), chain(".a"), chain("[0]"), chain("+a"), doubled] {
-        let reason = parse(&source, Extensions::None).map(drop).unwrap_err();
+        let reason = parse(&source, Extensions::None, Dialect::LATEST).map(drop).unwrap_err();
         let names_limit = reason.contains("limit") || reason.contains("expression has more than");
         assert!(names_limit, "{reason:.200}");
     }
 
     // These long expressions yield shallow trees.
-    parse(&chain(" && a"), Extensions::None).map(drop).unwrap();
-    parse(&("!".repeat(5000) + "a"), Extensions::None).map(drop).unwrap();
+    parse(&chain(" && a"), Extensions::None, Dialect::LATEST).map(drop).unwrap();
+    parse(&("!".repeat(5000) + "a"), Extensions::None, Dialect::LATEST)
+        .map(drop)
+        .unwrap();
 }
 
 #[test]
@@ -139,6 +141,6 @@ fn malformed_input_never_panics() {
         "0x",
         "1e",
     ] {
-        let _ = parse(source, Extensions::Mutations);
+        let _ = parse(source, Extensions::Mutations, Dialect::LATEST);
     }
 }

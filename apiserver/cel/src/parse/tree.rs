@@ -4,6 +4,7 @@ use super::lexer::Token;
 use super::tokens::{END, Kinds, OUTER, Tokens};
 use super::{COPIED_NODES_MAX, DEPTH_MAX, Errors, Extensions, Parsed, SyntaxError, TREE_DEPTH_MAX, macros};
 use crate::ast::{Call, Expr, ListItem, Literal, MapEntry, Node, Select, Struct, operators};
+use crate::dialect::Dialect;
 use crate::{declarations, types};
 
 /// Reserved words, which are not valid identifiers.
@@ -55,6 +56,7 @@ type ParseResult<T = Node> = Result<T, SyntaxError>;
 pub struct Parser {
     tokens: Tokens,
     pub extensions: Extensions,
+    dialect: Dialect,
     /// The number of nodes that macros have copied. A long string counts as several.
     pub copied: usize,
     /// The nesting depth at the next token.
@@ -72,8 +74,15 @@ struct Height {
 }
 
 impl Parser {
-    pub fn new(tokens: Tokens, extensions: Extensions) -> Self {
-        Parser { tokens, extensions, copied: 0, depth: 0, heights: Vec::new() }
+    pub fn new(tokens: Tokens, extensions: Extensions, dialect: Dialect) -> Self {
+        Parser {
+            tokens,
+            extensions,
+            dialect,
+            copied: 0,
+            depth: 0,
+            heights: Vec::new(),
+        }
     }
 
     pub fn run(mut self) -> Result<Parsed, Errors> {
@@ -280,12 +289,16 @@ impl Parser {
         let offset = self.tokens.offset();
         self.tokens.advance();
         let optional = self.tokens.take("?").is_some();
+        let is_quoted = self.tokens.kind(0) == "ESC_IDENTIFIER";
         let name = self.field_name(AFTER_PRIMARY);
         if optional {
             let field = self.node(offset, Expr::Literal(Literal::String(name)));
             return Ok(self.operation(offset, operators::OPTIONAL_SELECT, vec![value, field]));
         }
-        let Some(open) = self.tokens.take("(") else {
+
+        // Only a field has a name in backticks.
+        let open = if is_quoted { None } else { self.tokens.take("(") };
+        let Some(open) = open else {
             return Ok(self.select(offset, value, name));
         };
 
@@ -299,6 +312,7 @@ impl Parser {
         let offset = self.tokens.offset();
         match is_found.then(|| self.tokens.advance()) {
             Some(Token::Ident(name)) => return name,
+            Some(Token::QuotedIdent(name)) if self.dialect >= Dialect::V0_29 => return name,
             Some(_) => self.tokens.errors.push(offset, "unsupported syntax: '`'".to_owned()),
             None => {
                 self.tokens.errors.push(offset, "unsupported ident kind".to_owned());

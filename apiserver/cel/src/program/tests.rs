@@ -5,6 +5,7 @@ use kuorum_schema::json;
 use super::*;
 use crate::schema::{Schema, SchemaLevel};
 
+mod dialects;
 mod limits;
 mod recorded_costs;
 
@@ -14,7 +15,7 @@ fn evaluate_to_string(source: &str, object: &kuorum_schema::Value, schema: Optio
     let program = Program::parse(source).unwrap_or_else(|reason| panic!("{source}: {reason}"));
     let value = schema.map_or_else(|| Value::dynamic(object), |schema| Value::from_json(object, schema));
     let budget = Budget::new(1_000_000);
-    match program.evaluate(&[("self", value)], &budget) {
+    match program.evaluate(&[("self", value)], &budget, Dialect::V0_26) {
         Ok(value) => crate::functions::format_value(&value),
         Err(error) => format!("error: {error}"),
     }
@@ -205,11 +206,25 @@ fn a_reserved_word_names_a_field_with_or_without_its_escape() {
 }
 
 #[test]
+fn an_object_is_formatted_only_if_all_its_members_can_be_read() {
+    let properties =
+        json!({"a": {"type": "integer", "nullable": true}, "free": {"x-kubernetes-preserve-unknown-fields": true}});
+    let schema =
+        Schema::from_openapi(&json!({"type": "object", "properties": properties}), SchemaLevel::Value).unwrap();
+    let error = "error: error during formatting: no formatting function for unknown";
+    for (object, expected) in
+        [(json!({"a": 1}), r#"{"a":1}"#), (json!({"free": 1}), error), (json!({"a": null}), error)]
+    {
+        assert_eq!(evaluate_to_string("'%s'.format([self])", &object, Some(&schema)), expected);
+    }
+}
+
+#[test]
 fn evaluation_stops_at_the_cost_limit() {
     let program = Program::parse("self.all(x, self.all(y, self.all(z, x + y + z >= 0)))").unwrap();
     let object = json!((0..1000).collect::<Vec<i32>>());
     let budget = Budget::new(100_000);
-    let result = program.evaluate(&[("self", Value::dynamic(&object))], &budget);
+    let result = program.evaluate(&[("self", Value::dynamic(&object))], &budget, Dialect::LATEST);
     assert_eq!(result.err(), Some(Error::OverBudget));
     assert_eq!(budget.remaining(), 0);
 }
@@ -232,7 +247,7 @@ fn runtime_costs_match_upstream() {
     for (source, cost, value) in RECORDED_COSTS {
         let program = Program::parse_rule(source, &schema, false).unwrap();
         let budget = Budget::new(1_000_000);
-        let actual = program.evaluate(&[("self", Value::from_json(&object, &schema))], &budget);
+        let actual = program.evaluate(&[("self", Value::from_json(&object, &schema))], &budget, Dialect::V0_26);
         let actual = actual.map_or_else(|reason| reason.to_string(), |value| crate::functions::format_value(&value));
         let spent = 1_000_000 - budget.remaining();
         if (spent, actual.as_str()) != (*cost, *value) {

@@ -65,12 +65,20 @@ impl fmt::Display for Type {
 }
 
 impl Type {
-    /// Returns whether this type satisfies `expected`. Unchecked types always do.
+    /// Returns whether this is the type of an apply configuration or of a JSON patch.
+    pub(crate) fn is_mutation(&self) -> bool {
+        match self {
+            Type::List(item) => **item == Type::Patch,
+            other => *other == Type::Object,
+        }
+    }
+
+    /// Returns whether this type satisfies `expected`. Unchecked types always do, and `dyn` does not, so
+    /// `[]` is no list of patches. Upstream: `IsExactType`.
     pub(crate) fn satisfies(&self, expected: &Type) -> bool {
         match (self, expected) {
             (Type::Unchecked, _) => true,
-            // The items of an empty list are of any type.
-            (Type::List(item), Type::List(expected)) => matches!(**item, Type::Dyn) || item.satisfies(expected),
+            (Type::List(item), Type::List(expected)) => item.satisfies(expected),
             _ => self == expected,
         }
     }

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::LazyLock;
 
-use super::{Entries, List, Map, Value};
+use super::{Entries, List, Map, Value, go};
 use crate::budget::{Budget, ITEM_STEPS};
 use crate::error::Error;
 use crate::schema::{DYNAMIC, Kind, ListKind, escape, field_by_json_name};
@@ -49,7 +49,7 @@ impl<'a> Value<'a> {
         })
     }
 
-    /// A hash that equal values share.
+    /// A hash that equal values share, except for Go structs that write one quantity in two notations.
     pub(super) fn fingerprint(&self, budget: &Budget) -> Result<u64, Error> {
         budget.spend_steps(4 * self.read_steps())?;
         // Sets and maps are equal in any order.
@@ -72,6 +72,9 @@ impl<'a> Map<'a> {
     fn equals(&self, other: &Map<'a>, budget: &Budget) -> Result<bool, Error> {
         if self.len() != other.len() {
             return Ok(false);
+        }
+        if let Some(result) = go::structs_equal(self, other, budget) {
+            return result;
         }
 
         // Expressions cannot read the members that an object's schema does not declare, but `self == oldSelf` must
@@ -110,6 +113,7 @@ impl<'a> List<'a> {
     fn kind(&self) -> &'a ListKind {
         match self {
             List::Json { kind, .. } | List::Built { kind, .. } => kind,
+            List::Go { .. } => &ListKind::Atomic,
         }
     }
 

@@ -122,7 +122,7 @@ mod tests {
     use super::*;
     use crate::functions::format_value;
     use crate::schema::SchemaLevel;
-    use crate::{Budget, Program};
+    use crate::{Budget, Dialect, Program};
 
     #[test]
     fn values_take_the_type_of_their_schema() {
@@ -150,7 +150,8 @@ mod tests {
         ] {
             let schema = Schema::from_openapi(&schema, SchemaLevel::Value).unwrap();
             let program = Program::parse_rule(source, &schema, false).unwrap();
-            let result = program.evaluate(&[("self", Value::from_json(&value, &schema))], &Budget::new(1000));
+            let result =
+                program.evaluate(&[("self", Value::from_json(&value, &schema))], &Budget::new(1000), Dialect::LATEST);
             assert_eq!(result.map_or_else(|error| error.to_string(), |value| format_value(&value)), expected);
         }
     }

@@ -6,7 +6,7 @@ use std::cell::LazyCell;
 use std::sync::Arc;
 
 use kuorum_cel::check::Type;
-use kuorum_cel::{Budget, Error, Libraries, Program, Schema, SchemaLevel, Value as Cel};
+use kuorum_cel::{Budget, Dialect, Error, Libraries, Program, Schema, SchemaLevel, Value as Cel};
 use kuorum_schema::Value;
 use kuorum_schema::api::apiextensions_v1::{JSONSchemaProps, ValidationRule};
 use kuorum_schema::changes::Change;
@@ -30,7 +30,7 @@ const MESSAGE_BYTES_MAX: usize = 5 * 1024;
 pub const NO_TYPE: &str = "failed to convert to declType for CEL validation rules";
 pub const NOT_A_CONDITION: &str = "cel expression must evaluate to a bool";
 
-type CompileRule = fn(&ValidationRule, &JSONSchemaProps, &SelfType<'_>) -> Result<Rule, String>;
+type CompileRule<'a> = &'a dyn Fn(&ValidationRule, &JSONSchemaProps, &SelfType<'_>) -> Result<Rule, String>;
 
 /// The CEL rules of one schema node and of its descendants that have rules.
 pub struct CelValidator {
@@ -79,11 +79,11 @@ impl CelValidator {
     /// Compiles the rules of a root schema. Returns `None` if it has none.
     pub fn compile(schema: &JSONSchemaProps) -> Option<CelValidator> {
         has_rules(schema)
-            .then(|| Self::compile_node(schema, Schema::from_openapi(schema, SchemaLevel::Resource), Rule::compile))
+            .then(|| Self::compile_node(schema, Schema::from_openapi(schema, SchemaLevel::Resource), &Rule::compile))
     }
 
     /// `types` is `None` if CEL has no type for this node.
-    fn compile_node(schema: &JSONSchemaProps, types: Option<Arc<Schema>>, compile: CompileRule) -> CelValidator {
+    fn compile_node(schema: &JSONSchemaProps, types: Option<Arc<Schema>>, compile: CompileRule<'_>) -> CelValidator {
         let element = |child: &Value| {
             let child = subschema(child).filter(|child| has_rules(child))?;
             Some(Box::new(Self::compile_node(child, types.as_ref().and_then(|types| types.inner().cloned()), compile)))
@@ -152,8 +152,9 @@ impl CelValidator {
             return errors;
         }
 
-        let validator =
-            Self::compile_node(schema, Schema::from_openapi(schema, SchemaLevel::Value), Rule::check_and_compile);
+        let libraries = Libraries::for_stored_expressions(features);
+        let compile: CompileRule<'_> = &|rule, schema, types| Rule::check_and_compile(rule, schema, types, libraries);
+        let validator = Self::compile_node(schema, Schema::from_openapi(schema, SchemaLevel::Value), compile);
         for old in [Some(new), None] {
             if errors.is_empty() {
                 CelEvaluation::run(
@@ -172,7 +173,7 @@ impl CelValidator {
 fn compile_own_rules(
     schema: &JSONSchemaProps,
     types: &Arc<Schema>,
-    compile: CompileRule,
+    compile: CompileRule<'_>,
 ) -> Box<[Result<Rule, String>]> {
     // Many nodes only lead to others with rules, and need no digest of their type.
     if own_rules(schema).next().is_none() {
@@ -209,9 +210,10 @@ impl Rule {
         rule: &ValidationRule,
         schema: &JSONSchemaProps,
         types: &SelfType<'_>,
+        libraries: Libraries,
     ) -> Result<Rule, String> {
         let optional_old = rule.optional_old_self().unwrap_or(false);
-        match kuorum_cel::Rule::check(rule.rule(), types.schema, optional_old, Libraries::ALL)?.returns {
+        match kuorum_cel::Rule::check(rule.rule(), types.schema, optional_old, libraries)?.returns {
             Type::Bool => Self::compile(rule, schema, types),
             _ => Err(NOT_A_CONDITION.into()),
         }
@@ -263,6 +265,7 @@ struct CorrelatedValue<'a> {
 struct CelEvaluation<'e> {
     budget_left: u64,
     shows_values: bool,
+    dialect: Dialect,
     errors: &'e mut Errors,
 }
 
@@ -275,8 +278,9 @@ impl CelEvaluation<'_> {
         errors: &mut Errors,
     ) {
         let shows_values = features.has(Change::VALUE_IN_RULE_ERRORS);
+        let dialect = Dialect::of(features);
         // Errors found before the budget ran out are kept.
-        let _ = CelEvaluation { budget_left: OBJECT_COST_MAX, shows_values, errors }
+        let _ = CelEvaluation { budget_left: OBJECT_COST_MAX, shows_values, dialect, errors }
             .validate_node(validator, correlated, field_path);
     }
 
@@ -345,7 +349,7 @@ impl CelEvaluation<'_> {
     fn evaluate<'a>(&mut self, program: &'a Program, variables: &[(&'a str, Cel<'a>)]) -> Result<Cel<'a>, Error> {
         let limit = self.budget_left.min(RULE_COST_MAX);
         let budget = Budget::new(limit);
-        let result = program.evaluate(variables, &budget);
+        let result = program.evaluate(variables, &budget, self.dialect);
         self.budget_left -= limit - budget.remaining();
         result
     }

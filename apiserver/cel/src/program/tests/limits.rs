@@ -3,12 +3,12 @@
 use kuorum_schema::json;
 
 use crate::check::{Scope, check};
-use crate::{Activation, Budget, Error, Program, Rule, Schema, SchemaLevel, Value};
+use crate::{Activation, Budget, Dialect, Error, Program, Rule, Schema, SchemaLevel, Value};
 
 fn evaluate(source: &str, object: &kuorum_schema::Value, schema: &Schema, units: u64) -> Result<Option<bool>, Error> {
     let program = Program::parse(source).unwrap_or_else(|reason| panic!("{source}: {reason}"));
     program
-        .evaluate(&[("self", Value::from_json(object, schema))], &Budget::new(units))
+        .evaluate(&[("self", Value::from_json(object, schema))], &Budget::new(units), Dialect::V0_26)
         .map(|value| value.as_bool())
 }
 
@@ -152,7 +152,7 @@ fn the_deepest_expressions_fit_the_stack() {
         // A variable is evaluated on top of the expression that reads it.
         let variables = [("v".to_owned(), Program::parse(&source(deepest, "true")).unwrap())];
         let reader = Program::parse(&source(deepest / 3, "variables.v")).unwrap();
-        let result = Activation::new(&[], &variables, &[], Budget::PER_CALL)
+        let result = Activation::new(&[], &variables, &[], Budget::PER_CALL, Dialect::LATEST)
             .evaluate(&reader)
             .map(drop);
         assert_ne!(result, Err(Error::OverBudget), "{open}");

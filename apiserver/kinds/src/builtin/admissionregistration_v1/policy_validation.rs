@@ -74,7 +74,11 @@ pub fn validate_policy(policy: &Policy, old: Option<&Policy>, context: &Context)
     }
 
     let keeps_expressions = old.is_some_and(|old| EXPRESSION_LISTS.into_iter().all(|key| spec[key] == old.spec()[key]));
-    let libraries = if keeps_expressions { Libraries::ALL } else { libraries };
+    let libraries = if keeps_expressions {
+        Libraries::for_stored_expressions(context.features)
+    } else {
+        libraries
+    };
     let names = variables::untyped(has_params);
     let declared =
         self::validate_variables(spec.variables(), names, libraries, &path.child(PolicySpec::VARIABLES), &mut errors);
