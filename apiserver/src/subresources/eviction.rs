@@ -97,7 +97,7 @@ async fn attempt(
     // kube-apiserver validates the options after the budget.
     let mut delete_options = DeleteOptions::from_value(delete_options)?;
     delete_options.dry_run |= options.dry_run;
-    delete::check_preconditions(request.kind, request.info.name(), &pod, &delete_options)?;
+    delete::check_preconditions(request, request.info.name(), &pod, &delete_options)?;
 
     let removal = DeleteAttempt {
         objects,

@@ -16,8 +16,9 @@ use kuorum_apiserver_state::objects::retry::{Observed, retry};
 use kuorum_apiserver_state::objects::transaction::{AttemptError, PreconditionReason, Transaction};
 use kuorum_apiserver_state::objects::{CurrentObject, EncodedObject, ObjectStorage};
 use kuorum_apiserver_state::response::api_response;
-use kuorum_kinds::kind::Kind;
+use kuorum_kinds::descriptor::Deletion;
 use kuorum_kinds::metadata::{object_meta, object_meta_mut};
+use kuorum_schema::changes::Change;
 use kuorum_schema::{Value, Verb};
 
 use crate::write::removal::{is_store_full, remove};
@@ -71,7 +72,7 @@ pub async fn delete_one(
     }
     retry(observed, |observed| async move {
         let current = &observed.existing().await?;
-        check_preconditions(request.kind, name, current, options)?;
+        check_preconditions(request, name, current, options)?;
         let decide_at = |time| decide(request.kind, &current.value, options, time);
         let decided_at = unix_now();
         let mut decision = decide_at(decided_at);
@@ -254,14 +255,15 @@ impl DeleteAttempt<'_> {
     }
 }
 
-/// Fails with 409 if the UID or `resourceVersion` precondition does not hold. Namespaces use a different message.
+/// Fails with 409 if the UID or `resourceVersion` precondition does not hold. Namespaces and CRDs check it
+/// themselves, with a different message.
 pub fn check_preconditions(
-    kind: &Kind,
+    request: &ResourceRequest<'_>,
     name: &str,
     current: &CurrentObject,
     options: &DeleteOptions,
 ) -> Result<(), ApiError> {
-    let descriptor = &kind.descriptor;
+    let descriptor = &request.kind.descriptor;
     let version = current.object.revision().to_string();
     for (field, expected, actual, reason) in [
         ("UID", &options.uid, object_meta(&current.value).uid(), "deleted and then recreated"),
@@ -271,10 +273,13 @@ pub fn check_preconditions(
             continue;
         };
 
-        return Err(if descriptor.is_namespace {
+        let is_crd = descriptor.deletion == Deletion::AfterInstances;
+        return Err(if descriptor.is_namespace || is_crd {
+            let is_lower_case = is_crd && request.app.features().has(Change::LOWER_CASE_CRD_PRECONDITION);
+            let subject = if is_lower_case { "precondition" } else { "Precondition" };
             let reason =
-                format!("Precondition failed: {field} in precondition: {expected}, {field} in object meta: {actual}");
-            ApiError::conflict("", descriptor.plural, name, reason)
+                format!("{subject} failed: {field} in precondition: {expected}, {field} in object meta: {actual}");
+            ApiError::conflict(descriptor.group, descriptor.plural, name, reason)
         } else {
             let reason = format!(
                 "the {field} in the precondition ({expected}) does not match the {field} in record ({actual}). The object might have been {reason}"

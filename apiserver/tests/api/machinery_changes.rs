@@ -41,6 +41,23 @@ async fn objects_can_be_updated_after_their_namespace_is_gone() {
 }
 
 #[tokio::test]
+async fn the_failed_precondition_of_a_crd_is_in_lower_case() {
+    for (server, subject) in old_and_new().await.iter().zip(["Precondition", "precondition"]) {
+        create_crd(server, &widget_crd(json!({"type": "object"}))).await;
+        let options = json!({"preconditions": {"uid": "other"}});
+        let response = server
+            .call("DELETE", &format!("{CRDS}/widgets.example.com"), Some(&options))
+            .await;
+        let expected = format!(
+            "Operation cannot be fulfilled on customresourcedefinitions.apiextensions.k8s.io \"widgets.example.com\": \
+             {subject} failed: UID in precondition: other,"
+        );
+        let message = response.is(409).message();
+        assert!(message.starts_with(&expected), "{message}");
+    }
+}
+
+#[tokio::test]
 async fn malformed_patches_have_other_messages() {
     let servers = old_and_new().await;
     for server in &servers {
