@@ -15,6 +15,7 @@ pub mod lifecycle;
 pub mod limit_pod_hard_anti_affinity_topology;
 pub mod limit_ranger;
 pub mod namespace_existence;
+mod node_allocatable_devices;
 pub mod node_restriction;
 pub mod owner_references;
 pub mod persistent_volume_claim_resize;

@@ -164,7 +164,7 @@ pub struct ResourceDescriptor {
     /// Builds the error message for a field selector that uses none of `fields`.
     pub unknown_field_error: fn(field: &str) -> String,
     pub hooks: Hooks,
-    /// Whether upstream's tags default the spec, and validate the object after the hooks have.
+    /// Whether upstream's tags default the spec, and validate the object also before 1.37.
     pub declarative: bool,
     /// Replaces what depends on the release or its gates in a descriptor, such as a defaulting hook or a table. It runs
     /// once, when the registry is built.

@@ -15,7 +15,7 @@ use kuorum_schema::{Value, codec};
 pub use errors::Errors;
 
 /// The reason of a cause in a `Status`. Upstream: `field.ErrorType`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ErrorKind {
     NotFound,
     Required,
@@ -47,6 +47,18 @@ impl ErrorKind {
     }
 }
 
+/// What an error objects to. A declarative rule's error replaces only hand-written ones of its own origin, so an error
+/// must state it if a tag can report its field as invalid for another reason. Upstream: `Error.Origin`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Origin {
+    /// The value by itself, such as its format or range.
+    Value,
+    /// That an update changes the value.
+    Change,
+    /// That the value does not fit another field.
+    Relation,
+}
+
 /// A validation error for one field.
 #[derive(Clone, Debug, PartialEq)]
 pub struct FieldError {
@@ -55,12 +67,17 @@ pub struct FieldError {
     pub field: String,
     /// The cause's message without the field path, such as `Invalid value: "x": must be…`.
     pub message: String,
+    pub origin: Origin,
 }
 
 impl FieldError {
     /// Returns the path and message, such as `spec.replicas: Invalid value: -1: must be greater than or equal to 0`.
     pub fn full_message(&self) -> String {
         format!("{}: {}", self.field, self.message)
+    }
+
+    pub fn with_origin(self, origin: Origin) -> Self {
+        FieldError { origin, ..self }
     }
 
     pub fn required(field: impl Into<String>, detail: &str) -> Self {
@@ -176,7 +193,7 @@ impl FieldError {
         } else {
             format!("{summary}: {detail}")
         };
-        FieldError { kind, field: field.into(), message }
+        FieldError { kind, field: field.into(), message, origin: Origin::Value }
     }
 }
 

@@ -11,6 +11,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use kuorum_schema::Value;
 use kuorum_schema::api::meta_v1::PartialObjectMetadata;
+use kuorum_schema::changes::Change;
 use kuorum_schema::features::Features;
 use kuorum_schema::value::name::{API_VERSION, KIND, METADATA, SPEC, STATUS};
 use kuorum_schema::value::{Key, Name};
@@ -254,15 +255,14 @@ impl Kind {
         if let Some(validate) = hooks.validate_create {
             errors.append(&mut validate(object, context));
         }
-        if self.descriptor.declarative {
-            declarative::validate(&self.schema, object, None, context.features, &mut errors);
-        }
 
         match (errors.is_empty(), hooks.validates_create_metadata) {
             (true, true) => metadata::validate_generic_names(object, &mut errors),
             (true, false) => metadata::validate_generic(object, scope, context.features, &mut errors),
             (false, _) => {}
         }
+
+        self.validate_declaratively(object, None, context.features, &mut errors);
         errors
     }
 
@@ -317,10 +317,16 @@ impl Kind {
             }
         }
 
-        if self.descriptor.declarative {
-            declarative::validate(&self.schema, new, Some(old), context.features, &mut errors);
-        }
+        self.validate_declaratively(new, Some(old), context.features, &mut errors);
         errors
+    }
+
+    fn validate_declaratively(&self, new: &Value, old: Option<&Value>, features: Features, errors: &mut Errors) {
+        // Upstream serves these groups from other libraries, whose strategies have no declarative validation.
+        let is_extension = matches!(self.descriptor.group, "apiextensions.k8s.io" | "apiregistration.k8s.io");
+        if self.descriptor.declarative || (features.has(Change::DECLARATIVE_VALIDATION) && !is_extension) {
+            declarative::validate(&self.schema, new, old, features, errors);
+        }
     }
 
     /// Validates metadata with the kind's rules for names and finalizers. Upstream: `ValidateObjectMeta`.

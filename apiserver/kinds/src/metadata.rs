@@ -373,7 +373,12 @@ pub fn validate_standard_finalizers(meta: &ObjectMeta, errors: &mut Errors) {
 }
 
 /// Upstream: `ValidateManagedFields`.
-fn validate_managed_fields(entries: Items<&ManagedFieldsEntry>, field: &Path, features: Features, errors: &mut Errors) {
+pub fn validate_managed_fields(
+    entries: Items<&ManagedFieldsEntry>,
+    field: &Path,
+    features: Features,
+    errors: &mut Errors,
+) {
     for (i, entry) in entries.iter().enumerate() {
         let field = field.index(i);
         let operation = entry.operation();

@@ -191,11 +191,3 @@ pub fn parse_int_as(function: &str, text: &str) -> Result<i64, String> {
         format!("strconv.{function}: parsing {}: {cause}", quote(&abbreviate(text)))
     })
 }
-
-/// Returns an error's detail if the prefix of a qualified name belongs to Kubernetes.
-pub fn reserved_domain_problem(name: &str) -> Option<&'static str> {
-    let domain = name.split('/').next().unwrap_or_default();
-    let dotted = format!(".{}", domain.trim().trim_end_matches('.').to_lowercase());
-    let is_reserved = [".k8s.io", ".kubernetes.io"].iter().any(|suffix| dotted.ends_with(suffix));
-    is_reserved.then_some("domain names *.k8s.io, *.kubernetes.io are reserved")
-}

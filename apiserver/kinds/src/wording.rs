@@ -94,7 +94,12 @@ pub fn reword_errors(errors: &mut Errors, group: &str, release: Release) {
             if let Some((end, separator)) = separator {
                 let field = text[..end].to_owned();
                 let message = text[end + separator.len()..].to_owned();
-                *error = FieldError { kind: reason.unwrap_or(error.kind), field, message };
+                *error = FieldError {
+                    kind: reason.unwrap_or(error.kind),
+                    field,
+                    message,
+                    origin: error.origin,
+                };
             }
         }
     }

@@ -1,70 +1,145 @@
 #!/usr/bin/env python3
 """Writes the rules of upstream's declarative validation tags to ../../kinds/src/declarative/rules.tsv.
 
-A line has a definition, a field and its rules, separated by tabs. A rule is a tag without `+k8s:`, except for these:
+A line has a definition, a field and its rules, separated by tabs. A field has a line if a rule is enforced on it or
+below it, so validation visits no other field. Fields and rules are in the order in which upstream checks them.
+`metadata.name` is a field of the struct in `metadata`. A rule is a tag without `+k8s:`, except for these:
 
+    alpha:rule, beta:rule   the rule's stage, if it is not stable
     Gate?rule, !Gate?rule   the rule applies while the gate is on, or off
-    each:rule               it applies to each item of a list
+    each:rule, eachKey:rule it applies to each item of a list, or to each key of a map
     enum=A|B                the values of the field's type
-    key=a,b                 these fields identify an item, also across an update
+    custom=Type.field       a rule that upstream writes by hand
+    key=a,b, key            these fields, or its whole value, identify an item, also across an update
     unique=a,b, unique      items differ in these fields, or as a whole
+    atMostOne=a:X|Y         a list has an item whose field `a` is X, or one where it is Y, but not both
+    onlyIf=a:X              the field is forbidden unless its sibling `a` is X
+    exactlyIf=a:X           the same, and then it is required
 
-Tags that are marked as alpha or beta repeat rules that are written by hand, and are left out. The lines of a type are
-replaced, so the newest release that has the type must be read last.
+The lines of a type are replaced, so the newest release that has the type must be read last.
 """
 
 import argparse
 import re
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import catalog
 
 HERE = Path(__file__).resolve().parent
 OUT = HERE.parents[1] / "kinds/src/declarative/rules.tsv"
-CONDITIONAL = re.compile(r'if(Enabled|Disabled)\("?(\w+)"?\)=\+k8s:(.*)')
-# The keys of a list are joined by `list_rules`. Custom rules are written by hand.
+STAGED = re.compile(r"(alpha|beta)\(.*?\)=\+k8s:(.*)")
+CONDITIONAL = re.compile(r"if(Enabled|Disabled)\((\w+)\)=\+k8s:(.*)")
+SUBFIELD = re.compile(r"subfield\((\w+)\)=\+k8s:(.*)")
+MODE = re.compile(r"ifMode\((\w+)\)=\+k8s:(optional|required)")
+ITEM = re.compile(r"item\((\w+): (\w+)\)=\+k8s:zeroOrOneOfMember")
+# The tags that are no rule, or only a part of one.
 SKIPPED = re.compile(
-    r"alpha\(|beta\(|listType|listMapKey|unique|customValidation|customUnique|opaqueType|conversion-gen|deprecated"
+    r"listType|listMapKey|unique|customUnique|item\(|subfield|modeDiscriminator|.*opaqueType|conversion-gen|deprecated"
 )
+# An alpha rule is not enforced, but one of these still ends the validation of its field.
+STOPPING = re.compile(r"alpha:(forbidden|immutable|maxItems|required|update)")
+# The rules that reject nothing.
+PASSIVE = re.compile(r"(beta:)?(!?\w+\?)?(optional|key\b)")
 
 
-def tags_of(markers: dict[str, list[str]]) -> list[str]:
-    tags = (f"{key}={value}" if value else key for key, values in markers.items() for value in values)
-    return [tag.removeprefix("k8s:").partition(" #")[0].strip() for tag in tags if tag.startswith("k8s:")]
+class Tag(NamedTuple):
+    stage: str
+    """`alpha:`, `beta:` or nothing."""
+    text: str
 
 
-def rule_of(tag: str) -> str:
-    if conditional := CONDITIONAL.fullmatch(tag):
+def tags_of(markers: dict[str, list[str]]) -> list[Tag]:
+    """validation-gen sorts the tags by their outermost name, so those of one stage keep their order."""
+    tags = []
+    for key in sorted((key for key in markers if key.startswith("k8s:")), key=lambda key: key.partition("(")[0]):
+        for value in markers[key]:
+            text = (f"{key}={value}" if value else key).removeprefix("k8s:").partition(" #")[0].strip().replace('"', "")
+            staged = STAGED.fullmatch(text)
+            tags.append(Tag(f"{staged[1]}:", staged[2]) if staged else Tag("", text))
+    return tags
+
+
+def has_tag(field: Any, ending: str) -> bool:
+    return any(tag.text.endswith(ending) for tag in tags_of(field.markers))
+
+
+def json_name(field: Any) -> str:
+    return str(field.tags["json"].partition(",")[0])
+
+
+def rule_of(text: str) -> str:
+    if conditional := CONDITIONAL.fullmatch(text):
         return f"{'!' if conditional[1] == 'Disabled' else ''}{conditional[2]}?{rule_of(conditional[3])}"
-    return tag.replace("eachVal=+k8s:", "each:")
+    return text.replace("eachVal=+k8s:", "each:").replace("eachKey=+k8s:", "eachKey:")
 
 
-def list_rules(tags: list[str]) -> Iterator[str]:
-    keys = ",".join(tag.removeprefix("listMapKey=") for tag in tags if tag.startswith("listMapKey="))
-    if "listType=map" in tags:
-        yield f"key={keys}"
-    if "customUnique" not in tags and {"listType=map", "unique=map", "listType=set", "unique=set"} & set(tags):
-        yield f"unique={keys}" if keys else "unique"
+def own_rules(owner: Any, field: Any, tags: list[Tag]) -> Iterator[str]:
+    for stage, text in tags:
+        if mode := MODE.fullmatch(text):
+            discriminator = next(other for other in owner.fields if has_tag(other, "modeDiscriminator"))
+            yield f"{stage}{'exactlyIf' if mode[2] == 'required' else 'onlyIf'}={json_name(discriminator)}:{mode[1]}"
+        elif text == "customValidation":
+            yield f"{stage}custom={owner.name}.{json_name(field)}"
+        elif not SKIPPED.match(text):
+            yield stage + rule_of(text)
 
 
-def type_rules(types: Any, owner: Any, go_type: str) -> Iterator[str]:
-    name = go_type.lstrip("*[]")
-    if name in catalog.BUILTIN or name.startswith("map["):
-        return
-    declared = types.lookup(owner, name)
-    if "k8s:enum" in declared.markers:
-        yield f"{'each:' if go_type.startswith('[') else ''}enum={'|'.join(sorted(types.constants(declared)))}"
+def list_rules(tags: list[Tag]) -> Iterator[str]:
+    keys = ",".join(text.removeprefix("listMapKey=") for _, text in tags if text.startswith("listMapKey="))
+    suffix = f"={keys}" if keys else ""
+    for stage, text in tags:
+        if text in ("listType=map", "unique=map", "listType=set", "unique=set"):
+            yield f"key{suffix}"
+            if all(tag.text != "customUnique" for tag in tags):
+                yield f"{stage}unique{suffix}"
+
+    if items := [(stage, item) for stage, text in tags if (item := ITEM.fullmatch(text))]:
+        stage, first = items[0]
+        yield f"{stage}atMostOne={first[1]}:{'|'.join(item[2] for _, item in items)}"
 
 
-def lines_of(types: Any, declared: Any) -> Iterator[str]:
-    for owner, field, _ in types.flatten(declared):
+def is_enforced(rule: str) -> bool:
+    return not rule.startswith("alpha:") and not PASSIVE.match(rule)
+
+
+class Rules:
+    """Finds the rules of the types of one release."""
+
+    def __init__(self, root: Path) -> None:
+        self.types: Any = catalog.Catalog(str(root), {})
+
+    def element(self, owner: Any, field: Any) -> Any:
+        """The named type of a field, or of its items or values; None for a built-in type."""
+        name = re.sub(r"^(\*|\[\]|map\[.*?\])+", "", field.go_type)
+        return None if name in catalog.BUILTIN else self.types.lookup(owner, name)
+
+    def of_field(self, owner: Any, field: Any) -> list[str]:
         tags = tags_of(field.markers)
-        own = (rule_of(tag) for tag in tags if not SKIPPED.match(tag))
-        rules = [*own, *list_rules(tags), *type_rules(types, owner, field.go_type)]
-        if rules:
-            yield "\t".join([types.definition(declared), field.tags["json"].partition(",")[0], *rules]) + "\n"
+        rules = [*own_rules(owner, field, tags), *list_rules(tags)]
+        element = self.element(owner, field)
+        for stage, text in tags_of(element.markers) if element else []:
+            if text == "enum":
+                each = "each:" if field.go_type.startswith("[") else ""
+                rules.append(f"{stage}{each}enum={'|'.join(sorted(self.types.constants(element)))}")
+        return [rule for rule in rules if not rule.startswith("alpha:") or STOPPING.match(rule)]
+
+    def lines(self, declared: Any, above: tuple[Any, ...] = ()) -> Iterator[list[str]]:
+        """The fields of a struct that lead to an enforced rule, each with its rules. `above` ends a recursion."""
+        if declared is None or declared.fields is None or declared in above:
+            return
+        for owner, field, _ in self.types.flatten(declared):
+            subfields: dict[str, list[str]] = {}
+            for stage, text in tags_of(field.markers):
+                if subfield := SUBFIELD.fullmatch(text):
+                    subfields.setdefault(subfield[1], []).append(stage + rule_of(subfield[2]))
+            yield from ([f"{json_name(field)}.{name}", *rules] for name, rules in subfields.items())
+
+            rules = self.of_field(owner, field)
+            below = self.lines(self.element(owner, field), (*above, declared))
+            if any(map(is_enforced, rules)) or (not has_tag(field, "opaqueType") and any(below)):
+                yield [json_name(field), *rules]
 
 
 def main() -> None:
@@ -72,15 +147,17 @@ def main() -> None:
     parser.add_argument("--go", type=Path, required=True, help="holds the Go modules, as for catalog.py")
     root = parser.parse_args().go
     rows = [line.split("\t") for line in (HERE.parent / "catalog/types.tsv").read_text().splitlines()]
-    lines: dict[str, list[str]] = {row[1]: [] for row in rows if row[0] == "T" and row[1].startswith("io.k8s.api.")}
+    names = (row[1] for row in rows if row[0] == "T" and row[1].startswith("io.k8s.api."))
+    lines: dict[str, list[str]] = {name: [] for name in names if not name.endswith("List")}
     for line in OUT.read_text().splitlines(keepends=True):
         lines.get(line.partition("\t")[0], []).append(line)
-    types: Any = catalog.Catalog(str(root), {})
+
+    rules = Rules(root)
     for definition in lines:
         *path, name = definition.removeprefix("io.k8s.").split(".")
-        declared = types.package("/".join(path)).types.get(name) if root.joinpath(*path).is_dir() else None
-        if declared and declared.fields is not None:
-            lines[definition] = list(lines_of(types, declared))
+        declared = rules.types.package("/".join(path)).types.get(name) if root.joinpath(*path).is_dir() else None
+        if declared:
+            lines[definition] = ["\t".join([definition, *cells]) + "\n" for cells in rules.lines(declared)]
     OUT.write_text("".join(line for definition in sorted(lines) for line in lines[definition]))
 
 

@@ -102,11 +102,23 @@ impl Change {
     pub const GO_VALUES_IN_POLICIES: Self = Self(Release::new(37));
     /// The error for a failed precondition in the deletion of a CRD starts in lower case.
     pub const LOWER_CASE_CRD_PRECONDITION: Self = Self(Release::new(37));
-    /// The values of a capacity range with a step must be between 0 and 2^63 - 1.
+    /// The values of a capacity range with a step must be between 0 and 2^63 - 1. A default outside its range is
+    /// reported at `default`.
     pub const BOUNDED_CAPACITY_RANGES: Self = Self(Release::new(37));
-    /// The name of a device's attribute has at most one slash. Tolerations are limited in number, and validated in
-    /// allocation results too. A default outside its capacity range is reported at `default`.
-    pub const STRICT_DEVICE_VALIDATION: Self = Self(Release::new(37));
+    /// The tolerations in a claim's allocation results are validated.
+    pub const ALLOCATED_TOLERATIONS_VALIDATION: Self = Self(Release::new(37));
+    /// A device's unchanged capacity is accepted even if the device no longer allows multiple allocations.
+    pub const UNCHANGED_CAPACITY_RATCHET: Self = Self(Release::new(37));
+    /// The tags of declarative validation are enforced on the built-in kinds, and their errors no longer repeat.
+    pub const DECLARATIVE_VALIDATION: Self = Self(Release::new(37));
+    /// A changed `roleRef` or `providerID`, and an access review without exactly one kind of attributes, are reported
+    /// like the errors of the alpha tags that will replace those rules.
+    pub const ERRORS_WORDED_AS_TAGS: Self = Self(Release::new(37));
+    /// The error for a NetworkPolicy's `endPort` shows that port, and the one for the length of a VolumeAttachment's
+    /// error message names its real limit.
+    pub const CORRECT_VALUES_IN_ERRORS: Self = Self(Release::new(37));
+    /// Of the metadata of a Scale, only the managed fields are validated.
+    pub const UNCHECKED_SCALE_METADATA: Self = Self(Release::new(37));
     /// A node may request a pod certificate only from a signer that the pod mounts, unless it is authorized.
     pub const POD_CERTIFICATE_SIGNER_RESTRICTION: Self = Self(Release::new(37));
     /// The error for a token audience that a node may not request no longer mentions the pod.

@@ -25,6 +25,7 @@ use kuorum_kinds::metadata::{self, object_meta, object_meta_mut};
 use kuorum_kinds::path::Path;
 use kuorum_schema::api::autoscaling_v1::{Scale, ScaleSpec, ScaleStatus};
 use kuorum_schema::api::meta_v1::{LabelSelector, ObjectMeta};
+use kuorum_schema::changes::Change;
 use kuorum_schema::fields::{ScaleHandler, managed_fields_of, set_managed_fields, take_managed_fields};
 use kuorum_schema::selector::Selector;
 use kuorum_schema::value::name::{REPLICAS, SELECTOR, SPEC, STATUS};
@@ -228,15 +229,20 @@ fn to_parent(request: &ResourceRequest<'_>, scale: &Value, current: &Value) -> R
 fn validate(request: &ResourceRequest<'_>, scale: &Value) -> Result<(), ApiError> {
     let meta = object_meta(scale);
     let mut errors = Errors::new();
-    metadata::validate_at(
-        meta,
-        &Path::METADATA,
-        metadata::Scope::Namespaced,
-        name_is_dns_subdomain,
-        request.app.features(),
-        &mut errors,
-    );
-    metadata::validate_standard_finalizers(meta, &mut errors);
+    let features = request.app.features();
+    if features.has(Change::UNCHECKED_SCALE_METADATA) {
+        metadata::validate_managed_fields(
+            meta.managed_fields(),
+            &Path::new("metadata.managedFields"),
+            features,
+            &mut errors,
+        );
+    } else {
+        let scope = metadata::Scope::Namespaced;
+        metadata::validate_at(meta, &Path::METADATA, scope, name_is_dns_subdomain, features, &mut errors);
+        metadata::validate_standard_finalizers(meta, &mut errors);
+    }
+
     let replicas = Scale::of(scale).spec().replicas();
     if replicas < 0 {
         errors.push(FieldError::invalid("spec.replicas", &replicas.into(), "must be greater than or equal to 0"));

@@ -204,3 +204,47 @@ async fn alpha_fields_are_dropped_by_default() {
         assert_eq!(created["spec"], claim(version, version, json!({"allocationMode": "All"}))["spec"]);
     }
 }
+
+#[tokio::test]
+async fn every_node_of_a_device_for_node_resources_declares_the_feature() {
+    let server = Server::with_config(with_gate(Gate::DRANodeAllocatableResources, true)).await;
+    for (name, declared) in [("new", json!(["DRANodeAllocatableResources"])), ("old", json!([]))] {
+        let node =
+            json!({"metadata": {"name": name, "labels": {"age": name}}, "status": {"declaredFeatures": declared}});
+        server.post("/api/v1/nodes", &node).await.is(201);
+    }
+
+    let selector = |list: &str, key: &str, operator: &str| {
+        let requirement = json!({"key": key, "operator": operator, "values": ["new"]});
+        json!({"nodeSelectorTerms": [{list: [requirement]}]})
+    };
+    let unsupported = r#"node "old" does not support DRANodeAllocatableResources feature"#;
+    for version in VERSIONS {
+        for (field, value, rejection) in [
+            ("nodeName", json!("new"), None),
+            ("nodeName", json!("old"), Some(unsupported)),
+            ("nodeName", json!("gone"), Some(r#"node "gone" not found for device "d""#)),
+            ("allNodes", json!(true), Some(unsupported)),
+            ("nodeSelector", selector("matchExpressions", "age", "In"), None),
+            ("nodeSelector", selector("matchExpressions", "age", "NotIn"), Some(unsupported)),
+            ("nodeSelector", selector("matchFields", "metadata.name", "In"), None),
+            ("nodeSelector", selector("matchFields", "metadata.name", "NotIn"), Some(unsupported)),
+        ] {
+            let mut device = json!({"nodeAllocatableResources": {"memory": {"overhead": {"perPod": "1"}}}});
+            let mut whole = slice(version, "s", device.clone());
+            whole["spec"]["nodeName"] = Value::Null;
+            whole["spec"][field] = value.clone();
+
+            device[field] = value;
+            let mut per_device = slice(version, "s", device);
+            per_device["spec"]["nodeName"] = Value::Null;
+            per_device["spec"]["perDeviceNodeSelection"] = true.into();
+
+            for sent in [whole, per_device] {
+                let response = server.post(&format!("{}?dryRun=All", slices(version)), &sent).await;
+                let message = response.is(if rejection.is_some() { 403 } else { 201 }).message();
+                assert!(message.ends_with(rejection.unwrap_or_default()), "{sent}: {message}");
+            }
+        }
+    }
+}

@@ -194,3 +194,18 @@ async fn the_template_generation_must_be_a_number() {
         assert!(response.message().ends_with(r#"parsing "one": invalid syntax"#), "{}", response.message());
     }
 }
+
+#[tokio::test]
+async fn the_labels_of_a_scale_are_validated_only_before_1_37() {
+    const CONTROLLERS: &str = "/api/v1/namespaces/default/replicationcontrollers";
+    for (minor, code) in [(36, 422), (37, 200)] {
+        let server = Server::with_config(emulating(Release::new(minor))).await;
+        let spec = json!({"containers": [{"name": "c", "image": "i"}]});
+        let template = json!({"metadata": {"labels": {"a": "b"}}, "spec": spec});
+        let controller = json!({"metadata": {"name": "r"}, "spec": {"template": template}});
+        server.post(CONTROLLERS, &controller).await.is(201);
+
+        let scale = json!({"metadata": {"name": "r", "labels": {"no key": ""}}, "spec": {"replicas": 2}});
+        server.put(&format!("{CONTROLLERS}/r/scale"), &scale).await.is(code);
+    }
+}

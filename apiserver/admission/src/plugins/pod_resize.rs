@@ -1,5 +1,5 @@
 //! The PodResizeValidator and NodeDeclaredFeatureValidator plugins. A resized pod must fit its node's allocatable
-//! resources, and an update may use only features that the node has declared.
+//! resources, and an update or a ResourceSlice may use only features that the node has declared.
 
 use kuorum_apiserver_http::status::ApiError;
 use kuorum_kinds::pod_template::resources::quantity;
@@ -7,6 +7,7 @@ use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{Container, Node, Pod, ResourceRequirements, Volume};
 use kuorum_schema::changes::Change;
 
+use super::node_allocatable_devices;
 use crate::lister::{Lister, check_with_fresh_retry};
 use crate::{AdmissionFuture, Operation, Plugin, Review, resource_list};
 
@@ -59,6 +60,10 @@ impl Plugin for NodeDeclaredFeatureValidator {
         object: Option<&'a Value>,
         old: Option<&'a Value>,
     ) -> Option<AdmissionFuture<'a>> {
+        if review.is_kind("resource.k8s.io", "ResourceSlice") {
+            return node_allocatable_devices::validate(review, object?);
+        }
+
         let pod = Pod::of(object?);
         let old = Pod::of(old?);
         if !changes_bound_pod(review, pod, &["", "resize"]) || pod.spec().is_shared_with(old.spec()) {

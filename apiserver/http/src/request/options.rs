@@ -1,6 +1,6 @@
 //! List and write options, parsed from the query and validated with the rules and messages of `meta/v1/validation`.
 
-use kuorum_kinds::field::{ErrorKind, Errors, FieldError};
+use kuorum_kinds::field::{Errors, FieldError};
 use kuorum_schema::features::{Features, Gate};
 use kuorum_schema::json;
 
@@ -269,19 +269,10 @@ fn validate_field_manager(manager: &str) -> Errors {
         errors.push(FieldError::too_long("fieldManager", FIELD_MANAGER_BYTES_MAX));
     }
 
-    errors.extend(
-        manager
-            .char_indices()
-            .filter(|(_, c)| !is_print(*c))
-            .map(|(position, c)| FieldError {
-                kind: ErrorKind::Invalid,
-                field: "fieldManager".to_owned(),
-                message: format!(
-                    "Invalid value: {manager:?}: invalid character U+{:04X} (at position {position})",
-                    c as u32
-                ),
-            }),
-    );
+    errors.extend(manager.char_indices().filter(|(_, c)| !is_print(*c)).map(|(position, c)| {
+        let detail = format!("invalid character U+{:04X} (at position {position})", c as u32);
+        FieldError::invalid_rendered("fieldManager", &format!("{manager:?}"), &detail)
+    }));
     errors
 }
 

@@ -42,7 +42,6 @@ const REQUEST: ResourceDescriptor = ResourceDescriptor {
     plural: "evictionrequests",
     singular: "evictionrequest",
     hooks: Hooks {
-        validate_create: Some(|new, _| request::validate_requester(new)),
         validate_update: Some(|new, _, context| request::validate_update(new, context)),
         table: Some(printers::REQUEST),
         ..COMMON_HOOKS

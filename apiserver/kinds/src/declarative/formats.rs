@@ -15,6 +15,7 @@ pub type Format = fn(&str, Path, &mut Errors);
 /// Returns the format of a `+k8s:format` tag.
 pub fn named(name: &str) -> Option<Format> {
     Some(match name {
+        "k8s-extended-resource-name" => extended_resource_name,
         "k8s-label-key" => |text, path, errors| invalid_each(path, text, names::validate_label_key(text), errors),
         "k8s-long-name" => |text, path, errors| invalid_each(path, text, long_name(text, ""), errors),
         "k8s-long-name-caseless" => caseless_long_name,
@@ -54,6 +55,22 @@ fn caseless_long_name(text: &str, path: Path, errors: &mut Errors) {
     invalid_each(path, text, long_name(&text.to_ascii_lowercase(), "").into_iter().map(reword).collect(), errors);
 }
 
+fn extended_resource_name(text: &str, path: Path, errors: &mut Errors) {
+    let mut messages = Vec::new();
+    if !text.contains('/') {
+        messages.push("a name must be a domain-prefixed path, such as 'example.com/my-prop'".to_owned());
+    } else if text.contains("kubernetes.io/") {
+        messages.push(r#"must not have "kubernetes.io/" domain"#.to_owned());
+    }
+    if text.starts_with("requests.") {
+        messages.push(r#"must not have "requests." prefix"#.to_owned());
+    }
+
+    // A quota for the resource has this name.
+    messages.extend(names::validate_label_key(&format!("requests.{text}")));
+    invalid_each(path, text, messages, errors);
+}
+
 fn prefixed_label_key(text: &str, path: Path, errors: &mut Errors) {
     let mut messages = names::validate_label_key(text);
     if messages.is_empty() && !text.contains('/') {
@@ -90,8 +107,9 @@ fn fully_qualified_name(text: &str, path: Path, errors: &mut Errors) {
         let detail = "a fully qualified name must be a domain and a name separated by a slash";
         return errors.push(FieldError::invalid(path, &text.into(), detail));
     };
+    // Upstream has no case for a second slash, and so accepts it.
     if name.contains('/') {
-        return errors.push(FieldError::invalid(path, &text.into(), "must not contain more than one slash"));
+        return;
     }
 
     if domain.len() > DOMAIN_BYTES_MAX {

@@ -4,8 +4,10 @@
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
+use kuorum_schema::Schema;
 use kuorum_schema::features::{Features, Gate};
 
+use super::custom::{self, Custom};
 use super::formats::{self, Format};
 
 const TABLE: &str = include_str!("rules.tsv");
@@ -21,14 +23,29 @@ pub enum Rule {
     Update(Transition),
     /// Exactly one of the struct's fields with this rule is set.
     UnionMember,
-    /// The fields that identify an item of a list.
+    Mode(Mode),
+    /// The items of a list have at most one of `values` in their field `key`.
+    AtMostOne {
+        key: &'static str,
+        values: Vec<&'static str>,
+    },
+    /// The fields that identify an item of a list. If there are none, its whole value does.
     Key(Vec<&'static str>),
     /// Items differ in these fields, or as a whole if there are none.
     Unique(Vec<&'static str>),
     Scalar(ScalarRule),
     EachItem(ScalarRule),
+    EachKey(ScalarRule),
     /// Validation fails if it comes to such a rule.
     Unknown(&'static str),
+}
+
+/// The field is allowed only while its sibling `discriminator` has `value`.
+#[derive(Debug)]
+pub struct Mode {
+    pub discriminator: &'static str,
+    pub value: &'static str,
+    pub requires_field: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -42,6 +59,7 @@ pub enum Transition {
 
 #[derive(Debug)]
 pub enum ScalarRule {
+    Custom(Custom),
     Enum(Vec<&'static str>),
     Format(Format),
     MaxBytes(usize),
@@ -58,72 +76,108 @@ struct GateCondition {
     is_on: bool,
 }
 
-struct GatedRule {
+#[derive(Clone, Copy, Debug)]
+pub enum Stage {
+    Alpha,
+    Beta,
+    Stable,
+}
+
+pub struct Tag {
+    pub stage: Stage,
     condition: Option<GateCondition>,
-    rule: Rule,
+    pub rule: Rule,
 }
 
-/// Returns the rules of a field that apply under `features`.
-pub fn of(definition: &str, field: &str, features: Features) -> Vec<&'static Rule> {
-    type Rules = HashMap<&'static str, HashMap<&'static str, Vec<GatedRule>>>;
-    static RULES: LazyLock<Rules> = LazyLock::new(|| {
-        let mut rules = Rules::new();
-        for mut cells in TABLE.lines().map(|line| line.split('\t')) {
-            let definition = cells.next().unwrap_or_default();
-            let field = cells.next().unwrap_or_default();
-            let mut of_field: Vec<_> = cells.map(parse_gated).collect();
-            of_field.sort_by_key(|gated| gated.rule.rank());
-            rules.entry(definition).or_default().insert(field, of_field);
-        }
-        rules
-    });
-
-    let all = RULES.get(definition).and_then(|fields| fields.get(field)).into_iter().flatten();
-    let applies = |gated: &&GatedRule| {
-        gated
-            .condition
-            .is_none_or(|GateCondition { gate, is_on }| features.enabled(gate) == is_on)
-    };
-    all.filter(applies).map(|gated| &gated.rule).collect()
+/// A field that has rules, or leads to some.
+pub struct FieldRules {
+    pub name: &'static str,
+    /// Set if the rules are for this field of the struct that `name` holds.
+    pub subfield: Option<&'static str>,
+    tags: Vec<Tag>,
 }
 
-impl Rule {
-    /// The order in which upstream checks the rules of a field.
-    fn rank(&self) -> u8 {
-        match self {
-            Rule::Forbidden => 0,
-            Rule::Immutable => 1,
-            Rule::MaxItems(_) => 2,
-            Rule::Optional | Rule::Required => 3,
-            Rule::Update(_) => 4,
-            _ => 5,
-        }
+impl FieldRules {
+    /// Returns the tags that apply under `features`, in the order in which upstream checks them.
+    pub fn tags(&self, features: Features) -> impl Iterator<Item = &Tag> {
+        let applies = move |GateCondition { gate, is_on }| features.enabled(gate) == is_on;
+        self.tags.iter().filter(move |tag| tag.condition.is_none_or(applies))
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.tags.is_empty()
+    }
+
+    pub fn keys(&self) -> Option<&[&'static str]> {
+        self.tags
+            .iter()
+            .find_map(|tag| if let Rule::Key(keys) = &tag.rule { Some(&keys[..]) } else { None })
     }
 }
 
-fn parse_gated(text: &'static str) -> GatedRule {
-    let parsed = || match text.split_once('?') {
-        None => Some(GatedRule { condition: None, rule: parse(text)? }),
-        Some((gate, rule)) => {
-            let condition = GateCondition {
-                gate: gate.trim_start_matches('!').parse().ok()?,
-                is_on: !gate.starts_with('!'),
-            };
-            Some(GatedRule { condition: Some(condition), rule: parse(rule)? })
-        }
+/// The fields of each definition.
+static RULES: LazyLock<HashMap<&str, Vec<FieldRules>>> = LazyLock::new(|| {
+    let mut rules: HashMap<_, Vec<_>> = HashMap::new();
+    for mut cells in TABLE.lines().map(|line| line.split('\t')) {
+        let definition = cells.next().unwrap_or_default();
+        let mut names = cells.next().unwrap_or_default().split('.');
+        rules.entry(definition).or_default().push(FieldRules {
+            name: names.next().unwrap_or_default(),
+            subfield: names.next(),
+            tags: cells.map(parse_tag).collect(),
+        });
+    }
+    rules
+});
+
+/// Returns the fields that validation visits in a value of the type `schema`.
+pub fn of(schema: &Schema) -> &'static [FieldRules] {
+    schema
+        .as_object()
+        .and_then(|object| RULES.get(object.name()))
+        .map_or(&[], Vec::as_slice)
+}
+
+fn parse_tag(text: &'static str) -> Tag {
+    let (stage, rest) = match text.split_once(':') {
+        Some(("alpha", rest)) => (Stage::Alpha, rest),
+        Some(("beta", rest)) => (Stage::Beta, rest),
+        _ => (Stage::Stable, text),
     };
-    parsed().unwrap_or(GatedRule { condition: None, rule: Rule::Unknown(text) })
+    parse_gated(stage, rest).unwrap_or(Tag { stage, condition: None, rule: Rule::Unknown(text) })
+}
+
+fn parse_gated(stage: Stage, text: &'static str) -> Option<Tag> {
+    let Some((gate, rule)) = text.split_once('?') else {
+        return Some(Tag { stage, condition: None, rule: parse(text)? });
+    };
+    let condition = GateCondition {
+        gate: gate.trim_start_matches('!').parse().ok()?,
+        is_on: !gate.starts_with('!'),
+    };
+    Some(Tag { stage, condition: Some(condition), rule: parse(rule)? })
 }
 
 fn parse(text: &'static str) -> Option<Rule> {
     if let Some(rule) = text.strip_prefix("each:") {
         return parse_scalar(rule).map(Rule::EachItem);
     }
+    if let Some(rule) = text.strip_prefix("eachKey:") {
+        return parse_scalar(rule).map(Rule::EachKey);
+    }
 
     Some(match text.split_once('=').unwrap_or((text, "")) {
+        ("atMostOne", items) => {
+            let (key, values) = items.split_once(':')?;
+            Rule::AtMostOne { key, values: values.split('|').collect() }
+        }
+        (name @ ("exactlyIf" | "onlyIf"), condition) => {
+            let (discriminator, value) = condition.split_once(':')?;
+            Rule::Mode(Mode { discriminator, value, requires_field: name == "exactlyIf" })
+        }
         ("forbidden", _) => Rule::Forbidden,
         ("immutable", _) => Rule::Immutable,
-        ("key", fields) => Rule::Key(fields.split(',').collect()),
+        ("key", fields) => Rule::Key(fields.split_terminator(',').collect()),
         ("maxItems", max) => Rule::MaxItems(max.parse().ok()?),
         ("optional", _) => Rule::Optional,
         ("required", _) => Rule::Required,
@@ -140,6 +194,7 @@ fn parse(text: &'static str) -> Option<Rule> {
 
 fn parse_scalar(text: &'static str) -> Option<ScalarRule> {
     Some(match text.split_once('=').unwrap_or((text, "")) {
+        ("custom", field) => ScalarRule::Custom(custom::of(field)?),
         ("enum", values) => ScalarRule::Enum(values.split('|').collect()),
         ("format", name) => ScalarRule::Format(formats::named(name)?),
         ("maxBytes", max) => ScalarRule::MaxBytes(max.parse().ok()?),
@@ -153,14 +208,25 @@ fn parse_scalar(text: &'static str) -> Option<ScalarRule> {
 
 #[cfg(test)]
 mod tests {
+    use kuorum_schema::catalog;
+
     use super::*;
 
     #[test]
     fn every_rule_of_the_table_is_implemented() {
         let rules = TABLE.lines().flat_map(|line| line.split('\t').skip(2));
-        let unknown: Vec<_> = rules
-            .filter(|text| matches!(parse_gated(text).rule, Rule::Unknown(_)))
-            .collect();
+        let unknown: Vec<_> = rules.filter(|text| matches!(parse_tag(text).rule, Rule::Unknown(_))).collect();
         assert_eq!(unknown, [""; 0]);
+    }
+
+    #[test]
+    fn every_field_of_the_table_is_in_the_catalog() {
+        for (definition, fields) in RULES.iter() {
+            let schema = catalog().definition(definition).unwrap();
+            for field in fields {
+                let path: Vec<&str> = [field.name].into_iter().chain(field.subfield).collect();
+                assert!(schema.at_path(&path).is_some(), "{definition}: {path:?}");
+            }
+        }
     }
 }

@@ -1,4 +1,5 @@
-//! Tests each kind of rule on the types of gang scheduling.
+//! Tests each kind of rule, mostly on the types of gang scheduling. `builtin/tests/writes.yaml` has the cases in which
+//! hand-written errors take part.
 
 use kuorum_schema::features::{Gate, Release};
 use kuorum_schema::{catalog, json};
@@ -85,4 +86,37 @@ fn a_rule_follows_its_gate() {
             .ends_with(r#"supported values: "Never", "PreemptLowerPriority""#),
         "{enabled:?}"
     );
+}
+
+fn messages_of(group: &str, kind: &str, new: &Value, old: Option<&Value>) -> Vec<String> {
+    let mut errors = Errors::new();
+    validate(&catalog().kind(group, "v1", kind).unwrap(), new, old, defaults(), &mut errors);
+    errors.iter().map(FieldError::full_message).collect()
+}
+
+#[test]
+fn the_responders_of_a_template_have_no_reserved_names_and_priorities() {
+    for (name, priority, expected) in [
+        ("example.com/a", 1000, &[][..]),
+        ("x.kubernetes.io/a", 999, &["are reserved", "with *.k8s.io suffix"]),
+        ("example.com/a", 100_001, &["less than or equal to 100000"]),
+    ] {
+        let template = json!({"spec": {"evictionResponders": [{"name": name, "priority": priority}]}});
+        let actual = messages_of("apps", "Deployment", &json!({"spec": {"template": template}}), None);
+        let matches = actual.iter().zip(expected).all(|(actual, expected)| actual.ends_with(expected));
+        assert!(actual.len() == expected.len() && matches, "{template}: {actual:?}");
+    }
+}
+
+#[test]
+fn a_request_is_not_both_approved_and_denied_unless_it_was() {
+    let request =
+        |reason: &str| json!({"status": {"conditions": [{"type": "Denied", "reason": reason}, {"type": "Approved"}]}});
+    let update =
+        |old: Value| messages_of("certificates.k8s.io", "CertificateSigningRequest", &request("New"), Some(&old));
+    assert_eq!(update(request("Old")), [""; 0]);
+
+    let members = r#"at most one of: `conditions[{"type": "Approved"}]`, `conditions[{"type": "Denied"}]`"#;
+    let actual = update(json!({}));
+    assert!(actual.len() == 1 && actual[0].ends_with(members), "{actual:?}");
 }

@@ -3,7 +3,6 @@
 pub mod annotations;
 mod containers;
 mod env;
-mod eviction_responders;
 mod mounts;
 mod options;
 mod pod_group;
@@ -17,7 +16,6 @@ mod tests;
 pub mod volumes;
 mod windows;
 
-pub use eviction_responders::validate_eviction_responders;
 pub use options::{Comparisons, Options};
 pub use resource_lists::{validate_container_resource_name, validate_resource_name};
 pub use scheduling::{validate_node_selector_update, validate_tolerations};
@@ -227,7 +225,6 @@ pub fn validate_template(template: &PodTemplateSpec, options: &Options, path: &P
         let detail = "ephemeral containers not allowed in pod template";
         errors.push(FieldError::forbidden(spec_path.child(PodSpec::EPHEMERAL_CONTAINERS), detail));
     }
-    validate_eviction_responders(template.spec(), options, &spec_path, errors);
 }
 
 /// Validates a template's labels and annotations.

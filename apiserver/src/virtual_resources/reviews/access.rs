@@ -37,7 +37,9 @@ pub async fn subject_status(request: &ResourceRequest<'_>, review: &Value) -> Re
 
 /// Validates a review, failing with 422.
 fn validate(request: &ResourceRequest<'_>, review: &Value) -> Result<(), ApiError> {
-    let errors = review::validate(request.kind.descriptor.kind, review, || format_metadata(request, review));
+    let errors = review::validate(request.kind.descriptor.kind, review, request.app.features(), || {
+        format_metadata(request, review)
+    });
     // kube-apiserver omits the kind from this error.
     if errors.is_empty() {
         Ok(())

@@ -2,6 +2,8 @@
 
 use kuorum_schema::api::authorization_v1::{LabelSelectorAttributes, ResourceAttributes, SubjectAccessReview};
 use kuorum_schema::api::meta_v1::{LabelSelectorRequirement, ObjectMeta};
+use kuorum_schema::changes::Change;
+use kuorum_schema::features::Features;
 use kuorum_schema::value::Key;
 use kuorum_schema::{Value, json};
 
@@ -9,26 +11,33 @@ use crate::field::{Errors, FieldError};
 use crate::label_selector;
 use crate::path::Path;
 
+const EXACTLY_ONE: &str = "exactly one of nonResourceAttributes or resourceAttributes must be specified";
+
 /// Validates an access review of the given kind. `metadata` renders the metadata for error messages. Upstream:
 /// `ValidateSubjectAccessReview`, `ValidateSelfSubjectAccessReview`, `ValidateLocalSubjectAccessReview`.
-pub fn validate(kind: &str, review: &Value, metadata: impl FnOnce() -> String) -> Errors {
+pub fn validate(kind: &str, review: &Value, features: Features, metadata: impl FnOnce() -> String) -> Errors {
     let review = SubjectAccessReview::of(review);
     let mut errors = Errors::new();
     let spec = review.spec();
     let resource = spec.resource_attributes();
     let non_resource = spec.non_resource_attributes();
-    let non_resource_error = |detail: &str| {
-        let rendered = json!({"Path": non_resource.path(), "Verb": non_resource.verb()});
-        FieldError::invalid("spec.nonResourceAttributes", &rendered, detail)
+    let non_resource_error = |field: &str, detail: &str| {
+        let rendered = non_resource.present().map(|it| json!({"Path": it.path(), "Verb": it.verb()}));
+        FieldError::invalid(field, &rendered.unwrap_or_default(), detail)
     };
-    if !resource.is_null() && !non_resource.is_null() {
-        errors.push(non_resource_error("cannot be specified in combination with resourceAttributes"));
+    if resource.is_null() == non_resource.is_null() {
+        errors.push(if features.has(Change::ERRORS_WORDED_AS_TAGS) {
+            non_resource_error("spec", EXACTLY_ONE)
+        } else if resource.is_null() {
+            non_resource_error("spec.resourceAttributes", EXACTLY_ONE)
+        } else {
+            non_resource_error(
+                "spec.nonResourceAttributes",
+                "cannot be specified in combination with resourceAttributes",
+            )
+        });
     }
 
-    if resource.is_null() && non_resource.is_null() {
-        let detail = "exactly one of nonResourceAttributes or resourceAttributes must be specified";
-        errors.push(FieldError::invalid("spec.resourceAttributes", &Value::Null, detail));
-    }
     if kind != "SelfSubjectAccessReview" && spec.user().is_empty() && spec.groups().is_empty() {
         let detail = "at least one of user or group must be specified";
         errors.push(FieldError::invalid("spec.user", &"".into(), detail));
@@ -72,7 +81,7 @@ pub fn validate(kind: &str, review: &Value, metadata: impl FnOnce() -> String) -
         errors.push(FieldError::invalid(field, &resource.namespace().into(), "must match metadata.namespace"));
     }
     if local && !non_resource.is_null() {
-        errors.push(non_resource_error("disallowed on this kind of request"));
+        errors.push(non_resource_error("spec.nonResourceAttributes", "disallowed on this kind of request"));
     }
     errors
 }
@@ -123,6 +132,8 @@ fn validate_selector(selector: &LabelSelectorAttributes, kind: SelectorKind, pat
 
 #[cfg(test)]
 mod tests {
+    use kuorum_schema::features::Release;
+
     use super::*;
 
     #[test]
@@ -149,7 +160,7 @@ mod tests {
             ),
         ] {
             let review = json!({"spec": spec});
-            let errors = validate("SelfSubjectAccessReview", &review, String::new);
+            let errors = validate("SelfSubjectAccessReview", &review, Features::default(), String::new);
             let actual: Vec<String> = errors.iter().map(FieldError::full_message).collect();
             assert_eq!(actual.len(), expected.len(), "{spec}: {actual:?}");
             assert!(
@@ -160,9 +171,21 @@ mod tests {
     }
 
     #[test]
+    fn from_1_37_both_or_no_attributes_are_an_error_of_the_spec() {
+        let both = json!({"resourceAttributes": {}, "nonResourceAttributes": {"path": "/"}});
+        for (spec, value) in [(both, r#"{"Path":"/","Verb":""}"#), (json!({}), "null")] {
+            let features = Features::defaults(Release::new(37));
+            let errors = validate("SelfSubjectAccessReview", &json!({"spec": spec}), features, String::new);
+            let actual: Vec<String> = errors.iter().map(FieldError::full_message).collect();
+            assert_eq!(actual, [format!("spec: Invalid value: {value}: {EXACTLY_ONE}")]);
+        }
+    }
+
+    #[test]
     fn subject_and_namespace_are_validated() {
         let fields = |kind: &str, spec: Value, metadata: Value| -> Vec<String> {
-            let errors = validate(kind, &json!({"metadata": metadata, "spec": spec}), || "{}".to_owned());
+            let errors =
+                validate(kind, &json!({"metadata": metadata, "spec": spec}), Features::default(), || "{}".to_owned());
             errors.into_iter().map(|error| error.field).collect()
         };
 

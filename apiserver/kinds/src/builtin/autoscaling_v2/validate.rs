@@ -11,7 +11,7 @@ use kuorum_schema::features::{Features, Gate};
 use kuorum_schema::names::{validate_dns1123_label, validate_path_segment_name};
 use kuorum_schema::value::Name;
 
-use crate::field::{Errors, FieldError};
+use crate::field::{Errors, FieldError, Origin};
 use crate::path::Path;
 use crate::pod_template::resources::quantity;
 use crate::pod_template::validate::validate_container_resource_name;
@@ -64,11 +64,8 @@ pub fn validate_autoscaler(hpa: &Hpa, old: Option<&Hpa>, features: Features) -> 
 
     if min_replicas.is_some_and(|n| max_replicas < n) {
         let detail = "must be greater than or equal to `minReplicas`";
-        errors.push(FieldError::invalid(
-            path.child(HorizontalPodAutoscalerSpec::MAX_REPLICAS),
-            &max_replicas.into(),
-            detail,
-        ));
+        let field = path.child(HorizontalPodAutoscalerSpec::MAX_REPLICAS);
+        errors.push(FieldError::invalid(field, &max_replicas.into(), detail).with_origin(Origin::Relation));
     }
 
     let target = spec.scale_target_ref();

@@ -3,7 +3,7 @@
 use kuorum_schema::api::batch_v1::{CronJob, CronJobSpec, JobSpec, JobTemplateSpec};
 use kuorum_schema::value::name;
 
-use super::{job, job_scheduling, schedule, validate};
+use super::{job, schedule, validate};
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Context, Hooks};
 use crate::path::Path;
@@ -102,10 +102,6 @@ fn validate_cron(cron: &CronJob, old: Option<&CronJob>, context: &Context) -> Er
         let detail = format!("must be no more than {NAME_BYTES_MAX} characters");
         errors.push(FieldError::invalid("metadata.name", &name.into(), &detail));
     }
-
-    let job = spec.job_template().spec();
-    let old_job = old.map(|old| old.spec().job_template().spec());
-    job_scheduling::validate_tags(job, old_job, &path.child("jobTemplate.spec"), context.features, &mut errors);
     errors
 }
 

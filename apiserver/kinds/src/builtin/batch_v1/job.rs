@@ -23,7 +23,7 @@ pub const HOOKS: Hooks<Job> = Hooks {
     default_spec: Some(default_spec),
     prepare_create: Some(prepare_create),
     validate_first: Some(revalidate),
-    validate_create: Some(validate_create),
+    validate_create: Some(|job, context| validate_job(job, None, context)),
     validate_update: Some(validate_update),
     table: Some(TABLE),
     pod_template: Some(crate::pod_template::IN_SPEC),
@@ -179,12 +179,6 @@ fn prepare_create(job: &mut Job, context: &Context) {
     }
 }
 
-fn validate_create(job: &Job, context: &Context) -> Errors {
-    let mut errors = validate_job(job, None, context);
-    job_scheduling::validate_tags(job.spec(), None, &Path::SPEC, context.features, &mut errors);
-    errors
-}
-
 /// Upstream: `ValidateJob`.
 fn validate_job(job: &Job, old: Option<&Job>, context: &Context) -> Errors {
     // A Job that predates the prefixed labels cannot get them, because its template is immutable.
@@ -234,7 +228,6 @@ fn validate_update(new: &Job, old: &Job, context: &Context) -> Errors {
     validate_spec_and_selector(new, Some(old), context, &mut errors);
     job_update::validate(new, old, context.features, &mut errors);
     job_scheduling::validate_update(new.spec(), old.spec(), &mut errors);
-    job_scheduling::validate_tags(new.spec(), Some(old.spec()), &Path::SPEC, context.features, &mut errors);
     errors
 }
 

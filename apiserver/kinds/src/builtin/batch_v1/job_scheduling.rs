@@ -2,9 +2,7 @@
 
 use kuorum_schema::Value;
 use kuorum_schema::api::batch_v1::JobSpec;
-use kuorum_schema::features::Features;
 
-use crate::declarative;
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
 
@@ -39,21 +37,18 @@ pub fn validate_update(new: &JobSpec, old: &JobSpec, errors: &mut Errors) {
     }
 }
 
-/// Checks the rules that are declarative upstream, whose errors follow all others.
-pub fn validate_tags(new: &JobSpec, old: Option<&JobSpec>, path: &Path, features: Features, errors: &mut Errors) {
-    declarative::validate_field(new, old, JobSpec::SCHEDULING, path, features, errors);
-}
-
 #[cfg(test)]
 mod tests {
-    use kuorum_schema::features::{Gate, Release};
-    use kuorum_schema::json;
+    use kuorum_schema::features::{Features, Gate, Release};
+    use kuorum_schema::{catalog, json};
 
     use super::*;
+    use crate::declarative;
 
     #[test]
     fn only_the_size_of_a_gang_may_change() {
         let policy = |policy: Value| json!({"parallelism": 3, "scheduling": {"schedulingPolicy": policy}});
+        let schema = catalog().kind("batch", "v1", "Job").unwrap();
         let gang = |count: i64| policy(json!({"gang": {"minCount": count}}));
         for (enabled, new, old, expected) in [
             (true, gang(3), None, ""),
@@ -73,7 +68,8 @@ mod tests {
             let mut errors = Errors::new();
             validate(spec, &Path::SPEC, &mut errors);
             old.into_iter().for_each(|old| validate_update(spec, old, &mut errors));
-            validate_tags(spec, old, &Path::SPEC, features, &mut errors);
+            let old_job = old.map(|old| json!({"spec": **old}));
+            declarative::validate(&schema, &json!({"spec": new}), old_job.as_ref(), features, &mut errors);
             let messages: String = errors.iter().map(FieldError::full_message).collect();
             assert!(messages.contains(expected) && messages.is_empty() == expected.is_empty(), "{new}: {messages}");
         }

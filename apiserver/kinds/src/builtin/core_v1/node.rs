@@ -6,14 +6,13 @@ use std::collections::HashSet;
 
 use kuorum_schema::Value;
 use kuorum_schema::api::Items;
-use kuorum_schema::api::core_v1::{Node, NodeSpec, Taint};
+use kuorum_schema::api::core_v1::{Node, Taint};
 use kuorum_schema::changes::Change;
 use kuorum_schema::features::Features;
 use kuorum_schema::names;
 use kuorum_schema::patch::gofmt::quote;
 
 use super::node_annotations;
-use crate::declarative;
 use crate::descriptor::{ResourceDescriptor, SelectableField};
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Context, Hooks};
@@ -30,7 +29,7 @@ pub const HOOKS: Hooks<Node> = Hooks {
     prepare_update: Some(prepare_update),
     keeps_status: true,
     prepare_create: Some(|node, _| drop_config_source(node, None)),
-    validate_create: Some(validate_create),
+    validate_create: Some(|node, context| validate(node, context.features)),
     revalidate: Some(|node, _, context| validate(node, context.features)),
     validate_update: Some(validate_update),
     warnings: Some(warnings),
@@ -204,19 +203,6 @@ fn warnings(node: &Node, _: Option<&Node>) -> Vec<String> {
     warnings
 }
 
-fn validate_create(node: &Node, context: &Context) -> Errors {
-    let mut errors = validate(node, context.features);
-    validate_preemption_policy(node, None, context.features, &mut errors);
-    errors
-}
-
-fn validate_preemption_policy(new: &Node, old: Option<&Node>, features: Features, errors: &mut Errors) {
-    if new.spec().pod_preemption_policy().is_object() {
-        let field = NodeSpec::POD_PREEMPTION_POLICY;
-        declarative::validate_field(new.spec(), old.map(Node::spec), field, &Path::SPEC, features, errors);
-    }
-}
-
 /// Upstream: `ValidateNode`.
 fn validate(node: &Node, features: Features) -> Errors {
     let mut errors = Errors::new();
@@ -284,18 +270,16 @@ fn validate_update(new: &Node, old: &Node, context: &Context) -> Errors {
         errors.push(FieldError::duplicate_rendered(list.index(i), &internal::render("NodeAddress", address)));
     }
 
-    validate_set_once_fields(new, old, &mut errors);
+    validate_set_once_fields(new, old, context.features, &mut errors);
     config::validate(new, &mut errors);
     validate_spec_taints(new, &mut errors);
     if new.spec().external_id() != old.spec().external_id() {
         errors.push(FieldError::forbidden("spec.externalID", "may not be updated"));
     }
-
-    validate_preemption_policy(new, Some(old), context.features, &mut errors);
     errors
 }
 
-fn validate_set_once_fields(new: &Node, old: &Node, errors: &mut Errors) {
+fn validate_set_once_fields(new: &Node, old: &Node, features: Features, errors: &mut Errors) {
     let after = new.spec().pod_cidrs();
     let before = old.spec().pod_cidrs();
     let cidr_changed =
@@ -315,8 +299,18 @@ fn validate_set_once_fields(new: &Node, old: &Node, errors: &mut Errors) {
 
     let provider = old.spec().provider_id();
     if !provider.is_empty() && provider != new.spec().provider_id() {
-        let detail = "node updates may not change providerID except from \"\" to valid";
-        errors.push(FieldError::forbidden("spec.providerID", detail));
+        errors.push(provider_changed(new.spec().provider_id(), features));
+    }
+}
+
+fn provider_changed(provider: &str, features: Features) -> FieldError {
+    const FIELD: &str = "spec.providerID";
+    if !features.has(Change::ERRORS_WORDED_AS_TAGS) {
+        FieldError::forbidden(FIELD, "node updates may not change providerID except from \"\" to valid")
+    } else if provider.is_empty() {
+        FieldError::invalid(FIELD, &Value::Null, "field cannot be cleared once set")
+    } else {
+        FieldError::invalid(FIELD, &Value::Null, "field cannot be modified once set")
     }
 }
 

@@ -58,15 +58,6 @@ fn the_kinds_are_served_only_with_their_gate() {
 }
 
 #[test]
-fn a_requester_is_outside_the_reserved_domains() {
-    for (name, is_valid) in
-        [("a.io/k8s.io", true), ("notk8s.io/a", true), ("k8s.io/a", false), ("A.Kubernetes.io./a", false)]
-    {
-        assert_eq!(request::validate_requester(&json!({"spec": {"requester": name}})).is_empty(), is_valid, "{name}");
-    }
-}
-
-#[test]
 fn responders_take_turns() {
     let done = json!({"startTime": RECENTLY, "completionTime": RECENTLY});
     let handed_over = |state: &str, report: &Value| eviction([state, "Active"], [report.clone(), started(NOW)]);

@@ -126,7 +126,7 @@ fn validate(policy: &NetworkPolicy, old: &NetworkPolicy, features: Features) -> 
             let path = list.index(i);
             let ports = path.child(NetworkPolicyIngressRule::PORTS);
             for (j, entry) in rule.ports().iter().enumerate() {
-                validate_policy_port(entry, &ports.index(j), &mut errors);
+                validate_policy_port(entry, features, &ports.index(j), &mut errors);
             }
 
             let list = path.child(peers);
@@ -157,7 +157,7 @@ fn validate(policy: &NetworkPolicy, old: &NetworkPolicy, features: Features) -> 
 }
 
 /// Upstream: `ValidateNetworkPolicyPort`.
-fn validate_policy_port(entry: &NetworkPolicyPort, path: &Path, errors: &mut Errors) {
+fn validate_policy_port(entry: &NetworkPolicyPort, features: Features, path: &Path, errors: &mut Errors) {
     one_of(entry, NetworkPolicyPort::PROTOCOL, &["TCP", "UDP", "SCTP"], path, errors);
     let first = entry.port();
     let last = &entry[NetworkPolicyPort::END_PORT];
@@ -181,7 +181,12 @@ fn validate_policy_port(entry: &NetworkPolicyPort, path: &Path, errors: &mut Err
             }
 
             if last.as_i64() < first.as_i64() {
-                errors.push(FieldError::invalid(field_path, first, "must be greater than or equal to `port`"));
+                let shown = if features.has(Change::CORRECT_VALUES_IN_ERRORS) {
+                    last
+                } else {
+                    first
+                };
+                errors.push(FieldError::invalid(field_path, shown, "must be greater than or equal to `port`"));
             }
             validate_port(last, field_path, errors);
         }

@@ -6,7 +6,7 @@ use kuorum_schema::changes::Change;
 
 use super::validate;
 use crate::field::Errors;
-use crate::hooks::Hooks;
+use crate::hooks::{Context, Hooks};
 use crate::metadata::Pass;
 use crate::table::{self, AGE, NAME, TablePrinter};
 
@@ -20,7 +20,7 @@ pub const ROLE: Hooks<RoleBinding> = Hooks {
 pub const CLUSTER: Hooks<RoleBinding> = Hooks {
     default: Some(default),
     validate_create: Some(|binding, _| validate_binding(binding, &["ClusterRole"])),
-    validate_update: Some(|new, old, _| validate_update(new, old)),
+    validate_update: Some(validate_update),
     table: Some(CLUSTER_TABLE),
     validate_name: super::role::validate_name,
     update_passes: &[Pass::MetadataCreate, Pass::ObjectCreate, Pass::MetadataUpdate],
@@ -98,8 +98,8 @@ fn validate_binding(binding: &RoleBinding, kinds: &[&str]) -> Errors {
     errors
 }
 
-fn validate_update(new: &RoleBinding, old: &RoleBinding) -> Errors {
+fn validate_update(new: &RoleBinding, old: &RoleBinding, context: &Context) -> Errors {
     let mut errors = Errors::new();
-    validate::validate_role_ref_unchanged(new, old, &mut errors);
+    validate::validate_role_ref_unchanged(new, old, context.features, &mut errors);
     errors
 }

@@ -3,6 +3,8 @@
 
 use kuorum_schema::Value;
 use kuorum_schema::api::rbac_v1::{ClusterRole, PolicyRule, RoleBinding, RoleRef, Subject};
+use kuorum_schema::changes::Change;
+use kuorum_schema::features::Features;
 
 use crate::descriptor::Scope;
 use crate::equality::equal;
@@ -123,15 +125,16 @@ fn validate_subject(subject: &Subject, namespaced: bool, path: &Path, errors: &m
 }
 
 /// `roleRef` is immutable, so a binding must be recreated to change it.
-pub fn validate_role_ref_unchanged(new: &RoleBinding, old: &RoleBinding, errors: &mut Errors) {
+pub fn validate_role_ref_unchanged(new: &RoleBinding, old: &RoleBinding, features: Features, errors: &mut Errors) {
     let after = new.role_ref();
     let before = old.role_ref();
     if !equal(after, before) {
         let rendered = crate::internal::render("RoleRef", after);
-        errors.push(FieldError::invalid_rendered(
-            Path::root(RoleBinding::ROLE_REF),
-            &rendered,
-            "cannot change roleRef",
-        ));
+        let detail = if features.has(Change::ERRORS_WORDED_AS_TAGS) {
+            "field is immutable"
+        } else {
+            "cannot change roleRef"
+        };
+        errors.push(FieldError::invalid_rendered(Path::root(RoleBinding::ROLE_REF), &rendered, detail));
     }
 }

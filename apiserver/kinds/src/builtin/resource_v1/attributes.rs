@@ -6,7 +6,7 @@ use kuorum_schema::value::Name;
 use kuorum_schema::{Value, json};
 
 use super::names::validate_fully_qualified_name;
-use crate::field::{Errors, FieldError};
+use crate::field::{Errors, FieldError, Origin};
 use crate::internal;
 use crate::path::Path;
 
@@ -159,11 +159,8 @@ pub fn validate_partition_type(spec: &ResourceSliceSpec, features: Features, pat
             }
             Some(attribute) if attribute.string().is_none() => {
                 let detail = "must be a string value because `partitionTypeAttribute` names this attribute";
-                errors.push(FieldError::invalid_rendered(
-                    field(),
-                    &internal::render("DeviceAttribute", attribute),
-                    detail,
-                ));
+                let rendered = internal::render("DeviceAttribute", attribute);
+                errors.push(FieldError::invalid_rendered(field(), &rendered, detail).with_origin(Origin::Relation));
             }
             Some(_) => {}
         }

@@ -127,7 +127,7 @@ fn validate_range(
     };
 
     let default_path = |bound: Name| {
-        path.child(if features.has(Change::STRICT_DEVICE_VALIDATION) {
+        path.child(if features.has(Change::BOUNDED_CAPACITY_RANGES) {
             CapacityRequestPolicy::DEFAULT
         } else {
             bound

@@ -11,7 +11,7 @@ use kuorum_schema::features::{Features, Gate};
 use super::{claim_status, validate};
 use crate::descriptor::ResourceDescriptor;
 use crate::equality::equal;
-use crate::field::{Errors, FieldError};
+use crate::field::{Errors, FieldError, Origin};
 use crate::hooks::{Context, Hooks};
 use crate::metadata::Pass;
 use crate::path::Path;
@@ -205,7 +205,9 @@ fn validate_spec_unchanged<T: Struct>(kind: &'static str, spec: &T, old: &T, con
         return Errors::new();
     }
     let rendered = crate::internal::render_struct_in(context.features.release(), kind, spec);
-    FieldError::invalid_rendered("spec", &rendered, "field is immutable").into()
+    FieldError::invalid_rendered("spec", &rendered, "field is immutable")
+        .with_origin(Origin::Change)
+        .into()
 }
 
 fn prepare_update(new: &mut ResourceClaim, old: &ResourceClaim, context: &Context) {

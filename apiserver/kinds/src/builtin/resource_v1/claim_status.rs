@@ -20,9 +20,8 @@ use super::validate::{
     has_request, validate_configuration, validate_list, validate_raw_extension, validate_request_ref,
     validate_request_refs, validate_set, validate_tolerations,
 };
-use crate::declarative;
 use crate::equality::equal;
-use crate::field::{Errors, FieldError};
+use crate::field::{Errors, FieldError, Origin};
 use crate::hooks::Context;
 use crate::metadata::validate_label_name;
 use crate::path::Path;
@@ -77,7 +76,9 @@ pub fn validate(new: &ResourceClaim, old: &ResourceClaim, context: &Context) -> 
     if before.is_object() && allocation.is_object() {
         if !equal(allocation, before) {
             let rendered = crate::internal::render_in(context.features.release(), "AllocationResult", allocation);
-            errors.push(FieldError::invalid_rendered(field_path, &rendered, "field is immutable"));
+            errors.push(
+                FieldError::invalid_rendered(field_path, &rendered, "field is immutable").with_origin(Origin::Change),
+            );
         }
     } else if allocation.is_object() {
         let requests = new.spec().devices().requests();
@@ -160,7 +161,7 @@ fn validate_allocation(
         let device = AllocatedDeviceStatus::of(result);
         validate_device_name(device, path, errors);
         validate_binding_conditions(Device::of(result), path, errors);
-        if features.has(Change::STRICT_DEVICE_VALIDATION) {
+        if features.has(Change::ALLOCATED_TOLERATIONS_VALIDATION) {
             validate_tolerations(result.tolerations(), features, path, errors);
         }
 
@@ -183,12 +184,6 @@ fn validate_allocation(
             &path.child(AllocationResult::NODE_SELECTOR),
             errors,
         );
-    }
-
-    let list = field_path.child(DeviceAllocationResult::RESULTS);
-    for (i, result) in results.iter().enumerate() {
-        let field = DeviceRequestAllocationResult::SKIP_NODE_OPERATIONS;
-        declarative::validate_field(result, None, field, &list.index(i), features, errors);
     }
 }
 

@@ -1,14 +1,10 @@
 //! Validation of the attributes that a claim's requests compute with CEL, for its constraints to compare.
 
 use kuorum_cel::device_selector;
-use kuorum_schema::api::Items;
-use kuorum_schema::api::resource_v1::{
-    DeviceClaim, DeviceConstraint, DeviceDerivedAttribute, DeviceRequest, ExactDeviceRequest,
-};
+use kuorum_schema::api::resource_v1::{DeviceClaim, DeviceConstraint, DeviceDerivedAttribute, ExactDeviceRequest};
 use kuorum_schema::features::Features;
 
 use super::validate::{by_name, validate_expression, validate_set};
-use crate::declarative;
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
 
@@ -88,25 +84,4 @@ fn compares(constraint: &DeviceConstraint, attribute: &str, (main, sub): Request
     let is_target = |target: &str| target == main || sub.is_some_and(|sub| target.split_once('/') == Some((main, sub)));
     constraint.match_attribute().or(constraint.distinct_attribute()) == Some(attribute)
         && (constraint.requests().is_empty() || constraint.requests().iter().any(is_target))
-}
-
-/// Checks the rules that only upstream's tags state. Their errors come last.
-pub fn validate_tags(requests: Items<&DeviceRequest>, features: Features, path: &Path, errors: &mut Errors) {
-    let field = ExactDeviceRequest::DERIVED_ATTRIBUTES;
-    for (i, request) in requests.iter().enumerate() {
-        let path = path.index(i);
-        declarative::validate_field(
-            request.exactly(),
-            None,
-            field,
-            &path.child(DeviceRequest::EXACTLY),
-            features,
-            errors,
-        );
-
-        let list = path.child(DeviceRequest::FIRST_AVAILABLE);
-        for (j, alternative) in request.first_available().iter().enumerate() {
-            declarative::validate_field(alternative, None, field, &list.index(j), features, errors);
-        }
-    }
 }

@@ -15,7 +15,6 @@ use kuorum_schema::value::Name;
 use super::claim_status::validate_binding_conditions;
 use super::validate::{by_name, effects, validate_list, validate_set};
 use super::{attributes, capacity, local_counters, names, node_allocatable};
-use crate::declarative;
 use crate::equality::equal_field;
 use crate::field::{Errors, FieldError};
 use crate::metadata::validate_label_name;
@@ -58,19 +57,6 @@ fn is_advanced(device: &Device) -> bool {
     !device.taints().is_empty() || !device.consumes_counters().is_empty() || attributes::has_list(device)
 }
 
-/// Checks the rules that only upstream's tags state. The list is atomic, so no device is compared with a stored one.
-pub fn validate_tags(devices: Items<&Device>, features: Features, path: &Path, errors: &mut Errors) {
-    for (i, device) in devices.iter().enumerate() {
-        let path = path.index(i);
-        let list = path.child(Device::CONSUMES_COUNTERS);
-        for (j, consumed) in device.consumes_counters().iter().enumerate() {
-            let groups = DeviceCounterConsumption::COMPATIBILITY_GROUPS;
-            declarative::validate_field(consumed, None, groups, &list.index(j), features, errors);
-        }
-        declarative::validate_field(device, None, Device::NODE_ALLOCATABLE_RESOURCES, &path, features, errors);
-    }
-}
-
 /// Unchanged capacities and taints are accepted, since they may have been written under another release or other
 /// gates. Upstream: `validateDevice`.
 fn validate_device(
@@ -106,7 +92,8 @@ fn validate_device(
         },
     );
 
-    if is_changed(Device::CAPACITY) || is_changed(Device::ALLOW_MULTIPLE_ALLOCATIONS) {
+    let is_sharing_checked = !features.has(Change::UNCHANGED_CAPACITY_RATCHET);
+    if is_changed(Device::CAPACITY) || (is_sharing_checked && is_changed(Device::ALLOW_MULTIPLE_ALLOCATIONS)) {
         let shared = device.allow_multiple_allocations() == Some(true);
         let map = path.child(Device::CAPACITY);
         validate_properties(device.capacity(), features, &map, errors, |value, path, errors| {

@@ -21,10 +21,8 @@ pub fn validate_qualified_name(name: &str, features: Features, path: &Path, erro
         validate_c_identifier(name, path, errors);
         return;
     };
+    // Upstream has no case for a second slash, and so accepts it.
     if rest.contains('/') {
-        if features.has(Change::STRICT_DEVICE_VALIDATION) {
-            errors.push(FieldError::invalid(path, &name.into(), "must not contain more than one slash"));
-        }
         return;
     }
 

@@ -8,9 +8,7 @@ use kuorum_schema::names::validate_dns1123_subdomain;
 use kuorum_schema::value::Name;
 
 use super::{attributes, devices, local_counters, names, node_operations};
-use crate::declarative;
 use crate::descriptor::SelectableField;
-use crate::equality::equal_field;
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Context, Hooks};
 use crate::path::Path;
@@ -149,19 +147,7 @@ fn validate(slice: &ResourceSlice, old: Option<&ResourceSlice>, features: Featur
     );
     attributes::validate_partition_type(spec, features, &path, &mut errors);
     node_operations::validate_skipped(spec.skip_node_operations(), &path, &mut errors);
-    validate_tags(spec, old.map(ResourceSlice::spec), features, &mut errors);
     errors
-}
-
-/// Checks the rules that only upstream's tags state. Their errors come last.
-fn validate_tags(spec: &ResourceSliceSpec, old: Option<&ResourceSliceSpec>, features: Features, errors: &mut Errors) {
-    let path = Path::SPEC;
-    if old.is_none_or(|old| !equal_field(spec, old, ResourceSliceSpec::DEVICES)) {
-        devices::validate_tags(spec.devices(), features, &path.child(ResourceSliceSpec::DEVICES), errors);
-    }
-    for field in [ResourceSliceSpec::PARTITION_TYPE_ATTRIBUTE, ResourceSliceSpec::SKIP_NODE_OPERATIONS] {
-        declarative::validate_field(spec, old, field, &path, features, errors);
-    }
 }
 
 /// Requires exactly one of the four node selection fields.

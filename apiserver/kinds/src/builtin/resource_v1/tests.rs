@@ -4,6 +4,7 @@ use kuorum_schema::features::{Features, Gate, Release};
 use kuorum_schema::{Value, catalog, json};
 
 use super::*;
+use crate::descriptor::Scope;
 use crate::field::FieldError;
 use crate::hooks::Context;
 use crate::kind::Kind;
@@ -24,9 +25,13 @@ fn create(descriptor: ResourceDescriptor, spec: &Value, features: Features) -> V
     let kind = kind(descriptor, features);
     let context = Context { features, ..Context::default() };
     let mut object = json!({"metadata": {"name": "a"}, "spec": spec});
+    if descriptor.scope == Scope::Namespaced {
+        object["metadata"]["namespace"] = "default".into();
+    }
+
     kind.default(&mut object);
     kind.prepare_create(&mut object, &context);
-    kind.descriptor.hooks.validate_create.unwrap()(&object, &context)
+    kind.validate_create(&object, &context)
         .iter()
         .map(FieldError::full_message)
         .collect()

@@ -14,7 +14,7 @@ use kuorum_schema::features::{Features, Gate};
 use kuorum_schema::names;
 use kuorum_schema::value::name;
 
-use super::derived_attributes::{self, Derivations, RequestName};
+use super::derived_attributes::{Derivations, RequestName};
 use super::names::{validate_driver_name, validate_fully_qualified_name};
 use crate::equality::equal_field;
 use crate::field::{Errors, FieldError};
@@ -28,7 +28,6 @@ const SUBREQUESTS_MAX: usize = 8;
 const EXPRESSION_MAX: usize = 10 * 1024;
 const EXPRESSION_COST_MAX: u64 = 1_000_000;
 const RAW_BYTES_MAX: usize = 10 * 1024;
-const TOLERATIONS_MAX: usize = 16;
 const REFERENCE: &str =
     "must be the name of a request in the claim or the name of a request and a subrequest separated by '/'";
 
@@ -122,7 +121,6 @@ pub fn validate_claim_spec(spec: &ResourceClaimSpec, features: Features, path: &
         validate_configuration(item.opaque(), path, errors);
     });
     derived.validate_total_cost(&path, errors);
-    derived_attributes::validate_tags(devices.requests(), features, &path.child(DeviceClaim::REQUESTS), errors);
 }
 
 /// Returns whether `name` is a request or a `request/subrequest` in `requests`.
@@ -256,13 +254,7 @@ pub fn validate_tolerations(
     path: &Path,
     errors: &mut Errors,
 ) {
-    let max = if features.has(Change::STRICT_DEVICE_VALIDATION) {
-        TOLERATIONS_MAX
-    } else {
-        usize::MAX
-    };
-
-    validate_list(tolerations, max, &path.child("tolerations"), errors, |item, path, errors| {
+    validate_list(tolerations, usize::MAX, &path.child("tolerations"), errors, |item, path, errors| {
         let key = item.key();
         let value = item.value();
         if !key.is_empty() {

@@ -8,7 +8,7 @@ use kuorum_schema::changes::Change;
 use kuorum_schema::features::Features;
 
 use crate::equality::{equal_field, identical_field};
-use crate::field::{Errors, FieldError};
+use crate::field::{Errors, FieldError, Origin};
 use crate::hooks::Hooks;
 use crate::metadata::Pass;
 use crate::node_labels;
@@ -160,12 +160,13 @@ fn validate_update(new: &StorageClass, old: &StorageClass, features: Features) -
         StorageClass::VOLUME_BINDING_MODE,
     ] {
         if !is_unchanged(new, old, key) {
-            errors.push(match key {
+            let error = match key {
                 StorageClass::PROVISIONER => {
                     FieldError::invalid(key.as_str(), &new.provisioner().into(), "field is immutable")
                 }
                 _ => FieldError::invalid_named(key.as_str(), new.as_sent(key), "field is immutable"),
-            });
+            };
+            errors.push(error.with_origin(Origin::Change));
         }
     }
     errors

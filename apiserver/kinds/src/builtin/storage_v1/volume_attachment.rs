@@ -10,7 +10,7 @@ use kuorum_schema::names;
 use crate::builtin::core_v1::persistent_volume;
 use crate::descriptor::ResourceDescriptor;
 use crate::equality::equal;
-use crate::field::{Errors, FieldError};
+use crate::field::{Errors, FieldError, Origin};
 use crate::hooks::Hooks;
 use crate::metadata::Pass;
 use crate::path::Path;
@@ -107,7 +107,7 @@ fn validate(attachment: &VolumeAttachment, features: Features) -> Errors {
     validate_source(spec.source(), &mut errors);
     let node = spec.node_name();
     invalid_each(Path::new("spec.nodeName"), node, names::validate_dns1123_subdomain(node), &mut errors);
-    validate_status(attachment.status(), &mut errors);
+    validate_status(attachment.status(), features, &mut errors);
     if checks_names {
         validate_volume_name(spec.source(), &mut errors);
     }
@@ -144,7 +144,7 @@ const METADATA_BYTES_MAX: usize = 256 * 1024;
 const MESSAGE_BYTES_MAX: usize = 1024;
 
 /// Upstream: `validateVolumeAttachmentStatus`.
-fn validate_status(status: &VolumeAttachmentStatus, errors: &mut Errors) {
+fn validate_status(status: &VolumeAttachmentStatus, features: Features, errors: &mut Errors) {
     let bytes: usize = status
         .attachment_metadata()
         .iter()
@@ -156,8 +156,12 @@ fn validate_status(status: &VolumeAttachmentStatus, errors: &mut Errors) {
 
     for (key, error) in [("attachError", status.attach_error()), ("detachError", status.detach_error())] {
         if error.message().len() > MESSAGE_BYTES_MAX {
-            // kube-apiserver names the wrong limit.
-            errors.push(FieldError::too_long(format!("status.{key}.message"), METADATA_BYTES_MAX));
+            let named_limit = if features.has(Change::CORRECT_VALUES_IN_ERRORS) {
+                MESSAGE_BYTES_MAX
+            } else {
+                METADATA_BYTES_MAX
+            };
+            errors.push(FieldError::too_long(format!("status.{key}.message"), named_limit));
         }
         if let Some(code @ ..0) = error.error_code() {
             let detail = format!("must be between 0 and {}, inclusive", i32::MAX);
@@ -176,7 +180,9 @@ fn validate_update(new: &VolumeAttachment, old: &VolumeAttachment, features: Fea
     let spec = new.spec();
     if !equal(spec, old.spec()) {
         let rendered = crate::internal::render_struct_in(features.release(), "VolumeAttachmentSpec", spec);
-        errors.push(FieldError::invalid_rendered(Path::root(VolumeAttachment::SPEC), &rendered, "field is immutable"));
+        errors.push(
+            FieldError::invalid_rendered(Path::SPEC, &rendered, "field is immutable").with_origin(Origin::Change),
+        );
     }
     errors
 }

@@ -3,6 +3,7 @@
 //! | key | meaning |
 //! |---|---|
 //! | `kind`, `subresource`, `release` | the target; the release is 1.36 by default |
+//! | `disabled` | a feature gate to turn off |
 //! | `stored` | the object to update, which need not be valid |
 //! | `write` | the new object, or a merge patch for `stored` |
 //! | `errors`, `warnings` | a part of each message, in order |
@@ -29,7 +30,11 @@ fn run(case: &Value) -> Result<(), String> {
     let release = case["release"]
         .as_i64()
         .map_or(Release::BASELINE, |minor| Release::new(minor as u8));
-    let features = Features::defaults(release);
+    let mut features = Features::defaults(release);
+    if let Some(gate) = case["disabled"].as_str() {
+        features = features.with(gate.parse().unwrap(), false);
+    }
+
     let subresource = case["subresource"].as_str().unwrap_or_default();
     let (api_version, kind) = case["kind"].as_str().unwrap().split_once(' ').unwrap();
     let mut document = json!({"apiVersion": api_version, "kind": kind, "metadata": {"name": "a", "generation": 1}});

@@ -253,7 +253,7 @@ a default outside a capacity range is reported at the bound:
   release: 37
   stored: *slice
   write: *ranged
-  errors: [more than one slash, validRange.default, must be greater than zero]
+  errors: [validRange.default, must be greater than zero]
 1.34 reports an invalid attribute name at its entry:
   kind: resource.k8s.io/v1 ResourceSlice
   release: 34
@@ -336,3 +336,109 @@ the legacy taints annotation is parsed with Go's messages:
   kind: v1 Node
   write: {metadata: {annotations: {scheduler.alpha.kubernetes.io/taints: '1'}}}
   errors: ['json: cannot unmarshal number into Go value of type []core.Taint']
+
+# Declarative validation of 1.37
+
+a beta tag's error replaces the hand-written one and follows the others:
+  kind: storage.k8s.io/v1 StorageClass
+  release: 37
+  stored: &class37 {provisioner: a}
+  write: {provisioner: 'a b', allowedTopologies: [{}, {}]}
+  errors: ['provisioner: Invalid value: "a b": name part', 'allowedTopologies[1]', 'provisioner: Invalid value: null: field is immutable']
+without the gate for beta tags the hand-written error stays:
+  kind: storage.k8s.io/v1 StorageClass
+  release: 37
+  disabled: DeclarativeValidationBeta
+  stored: *class37
+  write: {provisioner: b}
+  errors: ['provisioner: Invalid value: "b": field is immutable']
+a tag does not cover an error about two fields:
+  kind: autoscaling/v2 HorizontalPodAutoscaler
+  release: 37
+  write: {spec: {scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: a}, maxReplicas: -1}}
+  errors: ['or equal to `minReplicas`', 'spec.maxReplicas: Invalid value: -1: must be greater than or equal to 1']
+a hand-written error stays for a value that an update keeps:
+  kind: rbac.authorization.k8s.io/v1 ClusterRole
+  release: 37
+  stored: {rules: [{nonResourceURLs: [/]}]}
+  errors: ['rules[0].verbs: Required value: verbs must contain at least one value']
+an alpha tag ends the validation of its field:
+  kind: rbac.authorization.k8s.io/v1 ClusterRoleBinding
+  release: 37
+  stored: {roleRef: {kind: ClusterRole, name: a}}
+  write: {roleRef: {name: ''}}
+  errors: ['roleRef.name: Required value', '"Name":""}: field is immutable']
+a tag may concern the name:
+  kind: resource.k8s.io/v1 DeviceClass
+  release: 37
+  write: {metadata: {name: A, labels: {'-': ''}}, spec: {extendedResourceName: requests.a}}
+  errors: [metadata.labels, metadata.name, must be a domain-prefixed path, 'must not have "requests." prefix']
+the type of a priority level decides which of its fields are set:
+  kind: flowcontrol.apiserver.k8s.io/v1 PriorityLevelConfiguration
+  release: 37
+  write: {spec: {type: Other, limited: {limitResponse: {type: Queue}}, exempt: {}}}
+  errors: ['spec.type: Unsupported', 'spec.exempt: Forbidden', 'spec.limited: Forbidden', 'limitResponse.queuing: Required value']
+a distinct attribute is validated beside a matched one:
+  kind: resource.k8s.io/v1 ResourceClaim
+  release: 37
+  write: {spec: {devices: {constraints: [{matchAttribute: a.io/b/c, distinctAttribute: b}]}}}
+  errors: ['distinctAttribute: Invalid value: "b": a fully qualified name']
+the tolerations of a request are not counted:
+  kind: resource.k8s.io/v1 ResourceClaim
+  release: 37
+  write:
+    spec:
+      devices:
+        requests:
+        - name: r
+          exactly: {deviceClassName: c, tolerations: [{}, {}, {}, {}, {}, {}, {}, {}, {}, {}, {}, {}, {}, {}, {}, {}, {}]}
+a tag of v1beta1 covers the error that names the field of v1:
+  kind: resource.k8s.io/v1beta1 ResourceClaim
+  release: 37
+  write: {spec: {devices: {requests: [{name: r, deviceClassName: c, allocationMode: Some}]}}}
+  errors: ['spec.devices.requests[0].allocationMode: Unsupported value']
+a change of a slice's devices reveals a stored taint's unknown effect:
+  kind: resource.k8s.io/v1 ResourceSlice
+  release: 37
+  stored:
+    spec: {driver: d.io, allNodes: true, pool: {name: p, resourceSliceCount: 1}, devices: [&tainted {name: a, taints: [{key: k, effect: Future}]}]}
+  write: {spec: {devices: [*tainted, {name: b}]}}
+  errors: ['spec.devices[0].taints[0].effect: Unsupported value']
+a device may stop allowing multiple allocations beside an unchanged capacity:
+  kind: resource.k8s.io/v1 ResourceSlice
+  release: 37
+  stored:
+    spec:
+      driver: d.io
+      allNodes: true
+      pool: {name: p, resourceSliceCount: 1}
+      devices: [{name: a, allowMultipleAllocations: true, capacity: &shared {c: {value: '2', requestPolicy: {default: '1'}}}}]
+  write: {spec: {devices: [{name: a, capacity: *shared}]}}
+the names of counters are reported at their map:
+  kind: resource.k8s.io/v1 ResourceSlice
+  release: 37
+  write: {spec: {driver: d.io, allNodes: true, pool: {name: p, resourceSliceCount: 0}, sharedCounters: [{name: s, counters: {A: {value: '1'}}}]}}
+  errors: [resourceSliceCount, 'spec.sharedCounters[0].counters: Invalid value: "A"']
+a provider ID cannot be cleared:
+  kind: v1 Node
+  release: 37
+  stored: {spec: {providerID: a}}
+  write: {spec: {providerID: ''}}
+  errors: ['spec.providerID: Invalid value: null: field cannot be cleared once set']
+an end port below the port is shown:
+  kind: networking.k8s.io/v1 NetworkPolicy
+  release: 37
+  write: {spec: {ingress: [{ports: [{port: 80, endPort: 79}]}]}}
+  errors: ['endPort: Invalid value: 79']
+an update that is validated twice has each error once:
+  kind: v1 Namespace
+  release: 37
+  stored: {}
+  write: &bad-label {metadata: {labels: {a: '-'}}}
+  errors: [metadata.labels]
+the errors of an APIService still repeat:
+  kind: apiregistration.k8s.io/v1 APIService
+  release: 37
+  stored: {metadata: {name: v1.a.io}, spec: {group: a.io, version: v1, groupPriorityMinimum: 1, versionPriority: 1}}
+  write: *bad-label
+  errors: [metadata.labels, metadata.labels, metadata.labels, metadata.labels]

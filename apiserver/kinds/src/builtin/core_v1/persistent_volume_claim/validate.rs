@@ -14,7 +14,7 @@ use crate::hooks::Context;
 use crate::path::Path;
 use crate::pod_template::{claim_spec, resources};
 use crate::validators::invalid_each;
-use crate::{declarative, diff, internal};
+use crate::{diff, internal};
 
 const RESIZE_STATES: [&str; 5] = [
     "ControllerResizeInProgress",
@@ -43,15 +43,6 @@ pub fn update(new: &PersistentVolumeClaim, old: &PersistentVolumeClaim, context:
     let mut errors = Errors::new();
     if context.subresource == "status" {
         validate_status(new, &mut errors);
-        let health = PersistentVolumeClaimStatus::HEALTH_STATUS;
-        declarative::validate_field(
-            new.status(),
-            Some(old.status()),
-            health,
-            &Path::STATUS,
-            context.features,
-            &mut errors,
-        );
         return errors;
     }
 

@@ -34,7 +34,6 @@ pub fn create(pod: &Pod, context: &Context) -> Errors {
     }
 
     template::annotations::validate_against_fields(pod.metadata(), spec, &Path::SPEC, &mut errors);
-    template::validate_eviction_responders(spec, &options, &Path::SPEC, &mut errors);
     errors
 }
 
@@ -42,10 +41,7 @@ pub fn update(new: &Pod, old: &Pod, context: &Context) -> Errors {
     let mut errors = Errors::new();
     let options = context.pod_options(Some(PodTemplateSpec::of(old)));
     match context.subresource {
-        "" => {
-            update::validate_pod_update(new, old, &options, &mut errors);
-            template::validate_eviction_responders(new.spec(), &options, &Path::SPEC, &mut errors);
-        }
+        "" => update::validate_pod_update(new, old, &options, &mut errors),
         "status" => status::update(new, old, &options, &mut errors),
         "ephemeralcontainers" => validate_ephemeral_update(new, old, &options, &mut errors),
         "resize" => resize::update(new, old, &options, &mut errors),

@@ -13,9 +13,9 @@ use kuorum_schema::quantity::Quantity;
 use kuorum_schema::value::Name;
 
 use crate::field::{Errors, FieldError};
+use crate::internal;
 use crate::path::Path;
 use crate::pod_template::resources::{aggregate, is_pod_level, parse_quantity};
-use crate::{declarative, internal};
 
 const NOT_ALLOCATABLE: &str = "must be a node allocatable resource name";
 
@@ -61,16 +61,6 @@ pub fn validate_status(pod: &Pod, features: Features, errors: &mut Errors) {
         } else {
             validate_resources(claim, &path, errors);
         }
-    }
-}
-
-/// Checks the rules that are declarative upstream.
-pub fn validate_status_tags(new: &PodStatus, old: &PodStatus, features: Features, errors: &mut Errors) {
-    if features.has(Change::ITEMIZED_NODE_ALLOCATABLE_CLAIMS)
-        && !new.node_allocatable_resource_claim_statuses().is_empty()
-    {
-        let field = PodStatus::NODE_ALLOCATABLE_RESOURCE_CLAIM_STATUSES;
-        declarative::validate_field(new, Some(old), field, &Path::STATUS, features, errors);
     }
 }
 

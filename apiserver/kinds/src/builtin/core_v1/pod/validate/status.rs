@@ -17,7 +17,6 @@ use kuorum_schema::value::Name;
 
 use super::{Options, node_allocatable, template};
 use crate::builtin::core_v1::volume_health;
-use crate::declarative;
 use crate::field::{Errors, FieldError};
 use crate::internal;
 use crate::path::Path;
@@ -100,18 +99,6 @@ pub fn update(new: &Pod, old: &Pod, options: &Options, errors: &mut Errors) {
         STATUSES
             .into_iter()
             .for_each(|(list, _)| validate_image_volumes(status, list, errors));
-    }
-
-    node_allocatable::validate_status_tags(status, before, options.features, errors);
-    if !status.volume_health().is_empty() {
-        declarative::validate_field(
-            status,
-            Some(before),
-            PodStatus::VOLUME_HEALTH,
-            &Path::STATUS,
-            options.features,
-            errors,
-        );
     }
 }
 
