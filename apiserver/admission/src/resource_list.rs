@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, HashMap};
 use kuorum_kinds::pod_template::container_list_mut;
 use kuorum_kinds::pod_template::resources::{aggregate, is_pod_level, quantity};
 use kuorum_schema::api::core_v1::{Container, ContainerStatus, Pod, PodSpec, ResourceRequirements};
+use kuorum_schema::changes::Change;
+use kuorum_schema::features::Features;
 use kuorum_schema::quantity::Quantity;
 use kuorum_schema::value::{Name, ToValue};
 use kuorum_schema::{Map, Value};
@@ -70,7 +72,10 @@ pub fn filter_by_name(quantities: &ResourceList, keep: impl Fn(&str) -> bool) ->
 
 /// Returns the `requests` or `limits` of a pod spec: the pod-level value if set, otherwise the sum over its containers.
 pub fn pod_spec_total(spec: &PodSpec, field: Name) -> ResourceList {
-    let mut total = aggregate(spec, field.as_str());
+    with_pod_level(aggregate(spec, field.as_str()), spec, field)
+}
+
+fn with_pod_level(mut total: ResourceList, spec: &PodSpec, field: Name) -> ResourceList {
     total.extend(
         parse(&spec.resources()[field])
             .into_iter()
@@ -81,7 +86,10 @@ pub fn pod_spec_total(spec: &PodSpec, field: Name) -> ResourceList {
 
 /// Like [`pod_spec_total`], plus the pod overhead.
 pub fn pod_spec_total_with_overhead(spec: &PodSpec, field: Name) -> ResourceList {
-    let mut total = pod_spec_total(spec, field);
+    with_overhead(pod_spec_total(spec, field), spec, field)
+}
+
+fn with_overhead(mut total: ResourceList, spec: &PodSpec, field: Name) -> ResourceList {
     for (name, quantity) in parse(spec.overhead().raw()) {
         let current = total.get(&name).copied();
         // Overhead is added to a limit only if that limit is set.
@@ -92,12 +100,71 @@ pub fn pod_spec_total_with_overhead(spec: &PodSpec, field: Name) -> ResourceList
     total
 }
 
-/// Returns the resources that a pod occupies on its node. During a resize each container counts with the larger of its
-/// spec and its status; the spec of an infeasible resize is ignored.
+/// Returns the resources that a pod occupies on its node. During a resize the larger of its spec and its status
+/// counts, and the spec of an infeasible resize is ignored.
 ///
 /// Upstream: `PodRequests` and `PodLimits` with `UseStatusResources`.
-pub fn pod_total(pod: &Pod, field: Name) -> ResourceList {
-    pod_spec_total_with_overhead(effective_spec(pod, field).as_ref().map_or(pod.spec(), PodSpec::of), field)
+pub fn pod_total(pod: &Pod, field: Name, features: Features) -> ResourceList {
+    let spec = pod.spec();
+    if features.has(Change::RESIZE_CHARGED_BY_POD) {
+        return with_overhead(with_pod_level(largest_sum(pod, field), spec, field), spec, field);
+    }
+    pod_spec_total_with_overhead(effective_spec(pod, field).as_ref().map_or(spec, PodSpec::of), field)
+}
+
+/// Returns the largest of the containers' sums: as requested, as running, and as the kubelet has allocated them.
+/// Upstream: `AggregateContainerRequests`, `AggregateContainerLimits`.
+fn largest_sum(pod: &Pod, field: Name) -> ResourceList {
+    let is_infeasible = is_resize_infeasible(pod);
+    let mut total = if is_infeasible {
+        ResourceList::new()
+    } else {
+        aggregate(pod.spec(), field)
+    };
+
+    let statuses = pod
+        .status()
+        .init_container_statuses()
+        .iter()
+        .chain(pod.status().container_statuses());
+    let statuses: HashMap<&str, &ContainerStatus> = statuses.map(|status| (status.name(), status)).collect();
+    if statuses.is_empty() {
+        return total;
+    }
+
+    // A container for which nothing is reported counts with its spec.
+    let sum = |reported: &dyn Fn(&ContainerStatus) -> Option<Value>| {
+        let mut spec = pod.spec().to_value();
+        for list in [PodSpec::CONTAINERS, PodSpec::INIT_CONTAINERS] {
+            for container in container_list_mut(PodSpec::of_mut(&mut spec), list) {
+                let quantities = statuses.get(container.name()).and_then(|status| reported(status));
+                if quantities.is_some() || is_infeasible {
+                    container
+                        .resources_mut()
+                        .or_insert()
+                        .set_member(field, quantities.unwrap_or_default());
+                }
+            }
+        }
+        aggregate(PodSpec::of(&spec), field)
+    };
+    let present = |quantities: &Value| (!quantities.is_null()).then(|| quantities.clone());
+    let running = |status: &ContainerStatus| present(&status.resources()[field]);
+    let allocated = |status: &ContainerStatus| present(status.allocated_resources().raw());
+
+    if field == REQUESTS {
+        raise_to_at_least(&mut total, &sum(&|status| running(status).or_else(|| allocated(status))));
+        raise_to_at_least(&mut total, &sum(&allocated));
+    } else {
+        raise_to_at_least(&mut total, &sum(&running));
+    }
+    total
+}
+
+fn is_resize_infeasible(pod: &Pod) -> bool {
+    let mut conditions = pod.status().conditions().iter();
+    let pending = conditions.find(|condition| condition.r#type() == "PodResizePending");
+    pending.is_some_and(|condition| condition.reason() == "Infeasible")
 }
 
 /// Returns the spec with each container's effective resources, or `None` if the kubelet has not reported any.
@@ -114,12 +181,7 @@ fn effective_spec(pod: &Pod, field: Name) -> Option<Value> {
         return None;
     }
 
-    let infeasible = pod
-        .status()
-        .conditions()
-        .iter()
-        .any(|condition| condition.r#type() == "PodResizePending" && condition.reason() == "Infeasible");
-
+    let infeasible = is_resize_infeasible(pod);
     let mut spec = pod.spec().to_value();
     for list in [PodSpec::CONTAINERS, PodSpec::INIT_CONTAINERS] {
         let is_long_running =
@@ -161,9 +223,30 @@ pub fn is_extended(name: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use kuorum_schema::features::Release;
     use kuorum_schema::json;
 
     use super::*;
+
+    fn total_in(release: u8, pod: &Value, field: Name) -> ResourceList {
+        pod_total(Pod::of(pod), field, Features::defaults(Release::new(release)))
+    }
+
+    fn total_in_all_releases(pod: &Value, field: Name) -> ResourceList {
+        assert_eq!(total_in(36, pod, field), total_in(37, pod, field), "{pod}");
+        total_in(37, pod, field)
+    }
+
+    #[test]
+    fn a_cpu_that_moves_between_containers_counts_once_from_1_37() {
+        let containers = |a: &str, b: &str| {
+            let container = |name, cpu| json!({"name": name, "resources": {"requests": {"cpu": cpu}}});
+            json!([container("a", a), container("b", b)])
+        };
+        let pod = json!({"spec": {"containers": containers("1", "2")}, "status": {"containerStatuses": containers("2", "1")}});
+        assert_eq!(format(&total_in(36, &pod, REQUESTS)), "cpu=4");
+        assert_eq!(format(&total_in(37, &pod, REQUESTS)), "cpu=3");
+    }
 
     #[test]
     fn a_sum_is_stored_as_it_reads_back() {
@@ -190,11 +273,11 @@ mod tests {
         ];
 
         for (spec, expected) in cases {
-            assert_eq!(format(&pod_total(Pod::of(&json!({"spec": spec})), REQUESTS)), expected, "{spec}");
+            assert_eq!(format(&total_in_all_releases(&json!({"spec": spec}), REQUESTS)), expected, "{spec}");
         }
 
         let pod = json!({"spec": {"containers": [container("1")], "overhead": {"cpu": "100m", "memory": "1Mi"}}});
-        assert_eq!(format(&pod_total(Pod::of(&pod), LIMITS)), "cpu=1100m");
+        assert_eq!(format(&total_in_all_releases(&pod, LIMITS)), "cpu=1100m");
     }
 
     #[test]
@@ -220,7 +303,7 @@ mod tests {
         for (status, requests, limits) in cases {
             let pod = pod(status);
             assert_eq!(
-                (format(&pod_total(Pod::of(&pod), REQUESTS)), format(&pod_total(Pod::of(&pod), LIMITS))),
+                (format(&total_in_all_releases(&pod, REQUESTS)), format(&total_in_all_releases(&pod, LIMITS))),
                 (requests.into(), limits.into())
             );
         }
@@ -233,7 +316,7 @@ mod tests {
             let conditions = json!([{"type": "PodResizePending", "reason": reason}]);
             let status = json!({"containerStatuses": cpu("1"), "conditions": conditions});
             let pod = json!({"spec": {"containers": cpu("100")}, "status": status});
-            assert_eq!(format(&pod_total(Pod::of(&pod), REQUESTS)), expected);
+            assert_eq!(format(&total_in_all_releases(&pod, REQUESTS)), expected);
         }
     }
 

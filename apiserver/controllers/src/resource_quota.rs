@@ -21,6 +21,7 @@ use kuorum_apiserver_state::loopback::Client;
 use kuorum_cache::{Namespaces, Object, Resource, SlowPath};
 use kuorum_kinds::descriptor::Scope;
 use kuorum_schema::api::core_v1::{Pod, ResourceQuota, ResourceQuotaStatus};
+use kuorum_schema::features::Features;
 use kuorum_schema::object;
 use kuorum_schema::quantity::{Format, Quantity};
 use parking_lot::Mutex;
@@ -90,6 +91,7 @@ pub fn build(context: &Context) -> Built {
 
 /// Adds the quotas of a namespace in which the usage of any resource may have fallen.
 fn watch_usage(app: &App, queue: Queue, quotas: Resource) {
+    let features = app.features();
     app.store.add_event_handlers(move |resource| {
         let prefix = resource.spec().prefix.clone();
         // Events are deleted constantly, and quota ignores them.
@@ -97,11 +99,11 @@ fn watch_usage(app: &App, queue: Queue, quotas: Resource) {
             return None;
         }
         let quotas = quotas.clone();
-        Some(queue.event_handler(move |change| relieved_quotas(&quotas, &prefix, change).unwrap_or_default()))
+        Some(queue.event_handler(move |change| relieved_quotas(&quotas, &prefix, change, features).unwrap_or_default()))
     });
 }
 
-fn relieved_quotas(quotas: &Resource, prefix: &str, change: Change<'_>) -> Option<Vec<String>> {
+fn relieved_quotas(quotas: &Resource, prefix: &str, change: Change<'_>, features: Features) -> Option<Vec<String>> {
     // New objects were already charged by admission.
     let before = change.before?;
     if change.after.is_some() && !SHRINKING.contains(&prefix) {
@@ -114,7 +116,7 @@ fn relieved_quotas(quotas: &Resource, prefix: &str, change: Change<'_>) -> Optio
 
     match change.after {
         Some(after) if prefix == PODS && !keys.is_empty() => {
-            changes_pod_usage(Pod::of(&before.value()), Pod::of(&after.value())).then_some(keys)
+            changes_pod_usage(Pod::of(&before.value()), Pod::of(&after.value()), features).then_some(keys)
         }
         _ => Some(keys),
     }

@@ -77,6 +77,22 @@ impl Change {
     pub const CSI_DRIVER_PREVENTS_SCHEDULING: Self = Self(Release::new(36));
     /// A PodCertificateRequest may have a PKCS #10 request instead of a key and the proof of its possession.
     pub const POD_CERTIFICATE_STUB: Self = Self(Release::new(36));
+    /// If no authorizer has an opinion, the reason of each begins with its name.
+    pub const NAMED_AUTHORIZER_REASONS: Self = Self(Release::new(37));
+    /// The proxy of a Service follows its EndpointSlices instead of its Endpoints.
+    pub const SERVICE_PROXY_USES_SLICES: Self = Self(Release::new(37));
+    /// An update of a Pod's status that omits the statuses of its claims keeps them.
+    pub const KEPT_CLAIM_STATUSES: Self = Self(Release::new(37));
+    /// A container's status may report the health of the devices behind an extended resource.
+    pub const EXTENDED_RESOURCE_HEALTH: Self = Self(Release::new(37));
+    /// Errors about a Pod's host namespaces have the path and the order of spec fields, not of the security context.
+    pub const HOST_NAMESPACES_IN_SPEC: Self = Self(Release::new(37));
+    /// During a resize, quotas charge the largest of a Pod's sums, and not the sum of each container's largest value.
+    pub const RESIZE_CHARGED_BY_POD: Self = Self(Release::new(37));
+    /// An update of a Job is not validated like a create too, so its generated labels may change.
+    pub const SINGLE_JOB_VALIDATION: Self = Self(Release::new(37));
+    /// A TokenRequest may name a webhook configuration, with attestations. Without its gate, it gets an error for that.
+    pub const WEBHOOK_TOKEN_REQUESTS: Self = Self(Release::new(37));
     /// NamespaceLifecycle admits updates in a namespace that no longer exists.
     pub const UPDATES_NEED_NO_NAMESPACE: Self = Self(Release::new(37));
     /// The syntax of a patch is checked first, with other messages.

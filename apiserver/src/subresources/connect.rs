@@ -4,6 +4,7 @@ mod kubelet;
 mod links;
 mod logs;
 mod proxies;
+mod service_target;
 pub mod spdy;
 mod streams;
 mod translate;
@@ -11,6 +12,7 @@ mod tunnel;
 
 use std::sync::Arc;
 
+use http::StatusCode;
 use kuorum_apiserver_admission::{Chain, Operation, Review};
 use kuorum_apiserver_http::body::Payload;
 use kuorum_apiserver_http::request::query::{Query, parse_uint};
@@ -22,6 +24,7 @@ use kuorum_apiserver_state::permission;
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::api::core_v1::{PodExecOptions, PodPortForwardOptions, PodProxyOptions};
 use kuorum_schema::features::Gate;
+use kuorum_schema::request::Cause;
 use kuorum_schema::{Value, Verb, json};
 
 pub async fn respond(
@@ -107,4 +110,8 @@ fn get_cached(request: &ResourceRequest<'_>, name: &str) -> Result<Value, ApiErr
         .map_err(store_error)?
         .map(|object| object.value())
         .ok_or_else(|| objects.not_found(name))
+}
+
+fn unavailable(message: String) -> ApiError {
+    ApiError::failure(Cause::Unforeseen, StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailable", message)
 }

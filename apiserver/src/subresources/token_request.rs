@@ -1,6 +1,8 @@
 //! POST serviceaccounts/token: issues a service account token, optionally bound to a pod, secret or node. Upstream:
 //! `TokenREST`.
 
+mod validate;
+
 use bytes::Bytes;
 use http::StatusCode;
 use kuorum_apiserver_access::auth::setup::audiences;
@@ -17,9 +19,9 @@ use kuorum_auth::authn::service_account::{
     BoundTo, EXTENDED_EXPIRATION_SECONDS, Reference, TokenSpec, WARN_AFTER_SECONDS,
 };
 use kuorum_diagnostics::steps::Step;
-use kuorum_kinds::field::{Errors, FieldError};
+use kuorum_kinds::field::FieldError;
 use kuorum_kinds::metadata::object_meta;
-use kuorum_schema::api::authentication_v1::{TokenRequest, TokenRequestSpec, TokenRequestStatus};
+use kuorum_schema::api::authentication_v1::{TokenRequest, TokenRequestStatus};
 use kuorum_schema::api::core_v1::Pod;
 use kuorum_schema::api::meta_v1::ObjectMeta;
 use kuorum_schema::codec;
@@ -34,8 +36,6 @@ const GROUP: &str = "authentication.k8s.io";
 const KIND: &str = "TokenRequest";
 /// The default token lifetime.
 const EXPIRATION_SECONDS: i64 = 3600;
-const EXPIRATION_SECONDS_MIN: i64 = 600;
-const EXPIRATION_SECONDS_MAX: i64 = 1 << 32;
 
 /// Issues the token. Nothing is stored.
 pub async fn create(request: &ResourceRequest<'_>, admission: &Chain, payload: Payload) -> Result<Response, ApiError> {
@@ -61,7 +61,10 @@ pub async fn create(request: &ResourceRequest<'_>, admission: &Chain, payload: P
     check_uid(request, token_request.metadata().uid(), name, &uid)?;
     let now = unix_now();
     set_audiences_and_metadata(request, token_request, &uid, now);
-    validate_expiration(token_request)?;
+    let errors = validate::validate(token_request.spec(), request.app.features());
+    if !errors.is_empty() {
+        return Err(ApiError::invalid(GROUP, KIND, "", &errors));
+    }
     run_validating_admission(request, admission, token_request, &options).await?;
 
     let bound_to = resolve_bound_object(request, token_request).await?;
@@ -175,25 +178,6 @@ fn set_audiences_and_metadata(request: &ResourceRequest<'_>, token_request: &mut
         .set(Timestamp { seconds: now, nanos: 0 }.to_rfc3339());
 }
 
-fn validate_expiration(token_request: &TokenRequest) -> Result<(), ApiError> {
-    let value = &token_request.spec()[TokenRequestSpec::EXPIRATION_SECONDS];
-    let seconds = value.as_i64().unwrap_or(EXPIRATION_SECONDS);
-    let mut errors = Errors::new();
-    let mut reject = |detail: &str| errors.push(FieldError::invalid("spec.expirationSeconds", value, detail));
-    if seconds < EXPIRATION_SECONDS_MIN {
-        reject("may not specify a duration less than 10 minutes");
-    }
-    if seconds > EXPIRATION_SECONDS_MAX {
-        reject("may not specify a duration larger than 2^32 seconds");
-    }
-
-    if errors.is_empty() {
-        Ok(())
-    } else {
-        Err(ApiError::invalid(GROUP, KIND, "", &errors))
-    }
-}
-
 async fn run_mutating_admission(
     request: &ResourceRequest<'_>,
     admission: &Chain,
@@ -249,6 +233,12 @@ async fn resolve_bound_object(
 
     let namespace = request.info.namespace;
     let bound_to = match (group, kind) {
+        _ if validate::names_webhook(requested, request.app.features()) => {
+            let text = format!(
+                "cannot bind token to object of type {group}/{version}, Kind={kind} (feature gate APIServerWebhookAuthenticationToken is disabled)"
+            );
+            return Err(ApiError::bad_request(text));
+        }
         ("", "Pod") => {
             let pod = get(request, "pods", namespace, name).await?;
             if Pod::of(&pod).spec().service_account_name() != request.info.name() {

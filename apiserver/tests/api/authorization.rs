@@ -502,7 +502,8 @@ async fn authorization_modes_are_evaluated_in_order() {
     })
     .await;
     let response = as_user(&closed, "eve", "GET", "/api/v1/nodes", None).await.is(403);
-    assert!(response.message().ends_with("at the cluster scope: Everything is forbidden."), "{}", response.message());
+    let message = response.message();
+    assert!(message.ends_with("at the cluster scope: alwaysdeny: Everything is forbidden."), "{message}");
 
     closed.get("/api/v1/nodes").await.is(200);
     let open = Server::with_config(Config {

@@ -92,8 +92,7 @@ async fn node_loses_access_to_a_claim_that_its_pod_no_longer_references() {
     let node = node();
     let claims = Attributes::for_resource(&node, "get", "resource.k8s.io", "resourceclaims");
     let get = Attributes { namespace: "default", name: "generated", ..claims };
-    for (statuses, allowed) in [(json!([{"name": "c", "resourceClaimName": "generated"}]), true), (Value::Null, false)]
-    {
+    for (statuses, allowed) in [(json!([{"name": "c", "resourceClaimName": "generated"}]), true), (json!([]), false)] {
         server
             .patch(&format!("{PODS}/p/status"), MERGE, &json!({"status": {"resourceClaimStatuses": statuses}}))
             .await

@@ -252,7 +252,9 @@ fn every_new_field_of_a_request_that_is_not_stored_is_dropped() {
         .flat_map(|kind| kind.descriptor.subresources)
         .filter_map(|action| action.kind);
     for schema in reviews.chain(bodies.filter_map(|(group, version, kind)| catalog().kind(group, version, kind))) {
-        for leaf in leaves(&schema).iter().filter(|leaf| !leaf.is_in(Release::OLDEST)) {
+        // Validation rejects a token's attestations.
+        let is_checked = |leaf: &&Leaf| !leaf.is_in(Release::OLDEST) && !leaf.path.starts_with("spec.attestations");
+        for leaf in leaves(&schema).iter().filter(is_checked) {
             let mut object = json!({});
             leaf.set(&mut object, json!(1));
             gated::drop_disabled(&mut object, &schema, &Value::Null, with_all_gates(Release::LATEST));

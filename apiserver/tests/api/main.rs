@@ -66,6 +66,7 @@ mod quota_usage;
 mod read_defaults;
 mod reads;
 mod release_1_35;
+mod release_1_37_workloads;
 mod reports;
 mod response_memory;
 mod restarts;

@@ -218,7 +218,7 @@ async fn streams_need_a_kubelet_and_an_upgrade() {
 
 #[tokio::test]
 async fn service_proxy_only_targets_pods() {
-    let server = Server::start().await;
+    let server = Server::with_config(emulating(Release::new(36))).await;
     let get = async |name: &str| server.get(&format!("{SERVICES}/{name}/proxy/")).await;
     let service = json!({"metadata": {"name": "s"}, "spec": {"ports": [{"name": "web", "port": 80}]}});
     server.post(SERVICES, &service).await.is(201);
@@ -242,6 +242,42 @@ async fn service_proxy_only_targets_pods() {
         assert_eq!(get(name).await.is(400).message(), "address not allowed");
     }
     get("s:other").await.is(503);
+}
+
+#[tokio::test]
+async fn service_proxy_follows_ready_pods_in_slices_from_1_37() {
+    let server = Server::start().await;
+    let get = async |name: &str| server.get(&format!("{SERVICES}/{name}/proxy/")).await;
+    let service = json!({"metadata": {"name": "s"}, "spec": {"ports": [{"name": "web", "port": 80}]}});
+    server.post(SERVICES, &service).await.is(201);
+    assert_eq!(get("s:80").await.is(503).message(), "no endpoints available for service \"s\"");
+
+    create_pod(&server, "p", "n").await;
+    let addresses = json!({"status": {"podIP": "239.1.1.1", "podIPs": [{"ip": "239.1.1.1"}]}});
+    server.patch(&format!("{PODS}/p/status"), MERGE, &addresses).await.is(200);
+
+    let slices = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices";
+    let metadata = json!({"name": "s-1", "labels": {"kubernetes.io/service-name": "s"}});
+    let slice = json!({"metadata": metadata, "addressType": "IPv4", "ports": [{"name": "web", "port": 8}]});
+    server.post(slices, &slice).await.is(201);
+
+    // The pod's address is multicast, so a request that finds it gets 400, and nothing is dialed.
+    for (namespace, pod, ip, is_ready, code) in [
+        ("default", "p", "239.1.1.1", true, 400),
+        ("default", "p", "239.1.1.1", false, 503),
+        ("default", "p", "239.1.1.2", true, 503),
+        ("default", "none", "239.1.1.1", true, 503),
+        ("other", "p", "239.1.1.1", true, 503),
+    ] {
+        let target = json!({"kind": "Pod", "namespace": namespace, "name": pod});
+        let endpoint = json!({"addresses": [ip], "conditions": {"ready": is_ready}, "targetRef": target});
+        server
+            .patch(&format!("{slices}/s-1"), MERGE, &json!({"endpoints": [endpoint]}))
+            .await
+            .is(200);
+        get("s:80").await.is(code);
+        get("s:other").await.is(503);
+    }
 }
 
 fn revision(object: &Value) -> u64 {

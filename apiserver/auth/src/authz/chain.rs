@@ -1,25 +1,49 @@
 //! Runs authorizers in order until one allows or denies the request. Upstream: the `union` authorizer.
 
+use std::sync::{Arc, OnceLock};
+
+use kuorum_schema::changes::Change;
+use kuorum_schema::features::Features;
 use kuorum_schema::request::user::User;
 use kuorum_schema::request::{Attributes, Undecided};
 
 use super::decision::{Authorizer, Decision, Denial, RuleList};
 
 #[derive(Default)]
-pub struct Chain(Vec<Box<dyn Authorizer>>);
+pub struct Chain {
+    links: Vec<Link>,
+    /// Unset until the cluster's release is known.
+    features: Arc<OnceLock<Features>>,
+}
+
+struct Link {
+    name: String,
+    authorizer: Box<dyn Authorizer>,
+}
 
 impl Chain {
-    pub fn new(authorizers: Vec<Box<dyn Authorizer>>) -> Self {
-        Chain(authorizers)
+    pub fn new(features: Arc<OnceLock<Features>>) -> Self {
+        Chain { links: Vec::new(), features }
+    }
+
+    /// Appends an authorizer, with the name that it has in the configuration.
+    pub fn push(&mut self, name: String, authorizer: Box<dyn Authorizer>) {
+        self.links.push(Link { name, authorizer });
     }
 
     /// Returns the first decision other than no opinion. An authorizer that could not be asked ends the chain, because
     /// it might deny what a later one allows.
     pub async fn authorize(&self, attributes: &Attributes<'_>) -> Result<Decision, Undecided> {
         let mut collected = Denial::default();
-        for authorizer in &self.0 {
+        for Link { name, authorizer } in &self.links {
             match authorizer.authorize(attributes).decision().await? {
-                Decision::NoOpinion(denial) => merge(&mut collected, denial),
+                Decision::NoOpinion(mut denial) => {
+                    let is_named = |features: &Features| features.has(Change::NAMED_AUTHORIZER_REASONS);
+                    if !denial.reason.is_empty() && self.features.get().is_some_and(is_named) {
+                        denial.reason = format!("{name}: {}", denial.reason);
+                    }
+                    merge(&mut collected, denial);
+                }
                 decided => return Ok(decided),
             }
         }
@@ -29,8 +53,8 @@ impl Chain {
     /// Returns a user's rules in a namespace from all authorizers.
     pub fn rules(&self, user: &User, namespace: &str) -> RuleList {
         let mut list = RuleList::default();
-        for authorizer in &self.0 {
-            authorizer.rules(user, namespace, &mut list);
+        for link in &self.links {
+            link.authorizer.rules(user, namespace, &mut list);
         }
         list
     }
@@ -73,6 +97,14 @@ mod tests {
         fn rules(&self, _: &User, _: &str, _: &mut RuleList) {}
     }
 
+    fn chain_of(authorizers: Vec<Box<dyn Authorizer>>) -> Chain {
+        let mut chain = Chain::default();
+        for authorizer in authorizers {
+            chain.push("test".to_owned(), authorizer);
+        }
+        chain
+    }
+
     async fn decide(chain: &Chain, user: &User) -> Decision {
         chain
             .authorize(&Attributes::for_resource(user, "get", "", "pods"))
@@ -86,7 +118,7 @@ mod tests {
         let root = User::loopback();
         assert!(root.is_in(MASTERS));
 
-        let chain = Chain::new(vec![Box::new(Masters), Box::new(AlwaysDeny)]);
+        let chain = chain_of(vec![Box::new(Masters), Box::new(AlwaysDeny)]);
         assert!(decide(&chain, &root).await.is_allowed());
         assert_matches!(decide(&chain, &user).await, Decision::NoOpinion(r) if r.reason == "Everything is forbidden.");
 
@@ -96,7 +128,7 @@ mod tests {
             error: Some("down".into()),
             ..Denial::default()
         };
-        let chain = Chain::new(vec![
+        let chain = chain_of(vec![
             fixed(Decision::no_opinion("a")),
             fixed(Decision::NoOpinion(failed.clone())),
             fixed(Decision::NoOpinion(failed.clone())),
@@ -109,11 +141,11 @@ mod tests {
         assert_eq!(denial.error.as_deref(), Some("[down, down]"));
 
         // One authorizer's error does not stop a later one from allowing the request.
-        let chain = Chain::new(vec![fixed(Decision::NoOpinion(failed)), Box::new(AlwaysAllow)]);
+        let chain = chain_of(vec![fixed(Decision::NoOpinion(failed)), Box::new(AlwaysAllow)]);
         assert!(decide(&chain, &user).await.is_allowed());
-        let chain = Chain::new(vec![fixed(Decision::Deny(Denial::new("no"))), Box::new(AlwaysAllow)]);
+        let chain = chain_of(vec![fixed(Decision::Deny(Denial::new("no"))), Box::new(AlwaysAllow)]);
         assert_matches!(decide(&chain, &user).await, Decision::Deny(r) if r.reason == "no");
-        let chain = Chain::new(vec![fixed(Decision::Allow(Reason::None)), Box::new(AlwaysDeny)]);
+        let chain = chain_of(vec![fixed(Decision::Allow(Reason::None)), Box::new(AlwaysDeny)]);
         assert!(decide(&chain, &user).await.is_allowed());
     }
 }

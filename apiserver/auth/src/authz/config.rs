@@ -63,7 +63,7 @@ pub enum Mode {
 /// The configuration of a webhook authorizer.
 #[derive(Clone, Debug)]
 pub struct WebhookMode {
-    /// The authorizer's name in metrics.
+    /// The authorizer's name in metrics and reasons.
     pub name: String,
     pub kubeconfig: PathBuf,
     pub settings: Settings,
@@ -95,7 +95,8 @@ pub struct AuthorizerState {
 
 /// Builds the chain for `modes`, preceded by the `system:masters` authorizer.
 pub fn chain(modes: &[Mode], shared: &AuthorizerState) -> Result<Chain, SetupError> {
-    let mut chain: Vec<Box<dyn Authorizer>> = vec![Box::new(Masters)];
+    let mut chain = Chain::new(shared.features.clone());
+    chain.push("kubernetes.io/system-privileged-group".to_owned(), Box::new(Masters));
     for mode in modes {
         let authorizer: Box<dyn Authorizer> = match mode {
             Mode::AlwaysAllow => Box::new(AlwaysAllow),
@@ -122,9 +123,10 @@ pub fn chain(modes: &[Mode], shared: &AuthorizerState) -> Result<Chain, SetupErr
             Mode::Webhook(webhook) => webhook.name.clone(),
             other => other.name().to_lowercase(),
         };
-        chain.push(Box::new(InstrumentedAuthorizer::new(authorizer, mode.name(), &name)));
+        let instrumented = InstrumentedAuthorizer::new(authorizer, mode.name(), &name);
+        chain.push(name, Box::new(instrumented));
     }
-    Ok(Chain::new(chain))
+    Ok(chain)
 }
 
 /// An authorizer over the RBAC index, which is shared by chains, escalation checks and cache observers.

@@ -29,6 +29,7 @@ use kuorum_schema::api::core_v1::{
     VolumeProjection,
 };
 use kuorum_schema::api::meta_v1::ObjectMeta;
+use kuorum_schema::changes::Change;
 use kuorum_schema::features::{Features, Gate};
 use kuorum_schema::names;
 
@@ -174,6 +175,9 @@ fn validate_pod_spec(
     required_one_of(spec, PodSpec::DNS_POLICY, &dns_policies, path, errors);
     metadata::validate_labels(spec.node_selector().raw(), &path.child(PodSpec::NODE_SELECTOR), errors);
     security::validate_pod_context(&pod, path, errors);
+    if options.features.has(Change::HOST_NAMESPACES_IN_SPEC) {
+        security::validate_shared_processes(spec, path, errors);
+    }
     scheduling::validate_affinity(
         spec.affinity(),
         options.old.spec().affinity(),
@@ -209,7 +213,7 @@ fn validate_pod_spec(
         resource_lists::validate_overhead(spec.overhead().raw(), Some(&pod), &path.child(PodSpec::OVERHEAD), errors);
     }
 
-    security::validate_os(spec, path, errors);
+    security::validate_os(spec, options.features, path, errors);
     pod_group::validate(spec, path, errors);
     env::validate_file_key_volumes(spec, path, errors);
 }

@@ -3,7 +3,7 @@
 use http::header::{CACHE_CONTROL, HOST, LOCATION};
 use http::{HeaderValue, Method, StatusCode};
 use kuorum_apiserver_http::body::Payload;
-use kuorum_apiserver_http::request::query::{encode_path, parse_int};
+use kuorum_apiserver_http::request::query::encode_path;
 use kuorum_apiserver_http::request::upgrade::is_upgrade;
 use kuorum_apiserver_http::response::gzip::accepts_gzip;
 use kuorum_apiserver_http::response::{Response, respond};
@@ -12,15 +12,14 @@ use kuorum_apiserver_state::backends::proxy;
 use kuorum_apiserver_state::backends::service::host_port;
 use kuorum_apiserver_state::context::ResourceRequest;
 use kuorum_outbound::{CallError, Client};
-use kuorum_schema::api::core_v1::{ContainerPort, EndpointAddress, Endpoints, Pod, Service};
+use kuorum_schema::api::core_v1::{ContainerPort, Pod};
 use kuorum_schema::names::ip::{is_global_unicast, parse_ip_sloppy};
 use kuorum_schema::request::{Cause, Dependency};
 use kuorum_schema::url::clean_path;
-use rand::seq::IndexedRandom;
 
-use super::get_cached;
 use super::kubelet::Kubelet;
 use super::links::LinkRewriter;
+use super::{get_cached, service_target, unavailable};
 
 /// A proxy target in the form `[scheme:]name[:port]`.
 #[derive(Debug, PartialEq)]
@@ -115,7 +114,10 @@ fn resolve_target<'a>(request: &ResourceRequest<'a>) -> Result<ProxyTarget<'a>, 
     let mut client = &clients.workload;
     let mut scheme = named.scheme.unwrap_or("http");
     let (host, port) = match descriptor.plural {
-        "services" => pick_endpoint(request, &named).and_then(|(host, port)| Ok((check_allowed(&host)?, port)))?,
+        "services" => {
+            let target = service_target::pick(request, named.name, named.port)?;
+            (check_allowed(&target.ip)?, Some(target.port))
+        }
         "nodes" => {
             let kubelet = Kubelet::for_node(request.app, &get_cached(request, named.name)?)?;
             let port = port()?.unwrap_or(kubelet.port);
@@ -150,67 +152,6 @@ fn check_allowed(host: &str) -> Result<String, ApiError> {
         None if !host.is_empty() && !host.contains(':') => Ok(host.to_owned()),
         _ => Err(ApiError::bad_request(CallError::AddressNotAllowed.to_string())),
     }
-}
-
-/// Picks a random pod endpoint for a Service port, which is given by number or name.
-fn pick_endpoint(
-    request: &ResourceRequest<'_>,
-    SchemeNamePort { name, port, .. }: &SchemeNamePort<'_>,
-) -> Result<(String, Option<i64>), ApiError> {
-    let no_endpoints = |name: &str| unavailable(format!("no endpoints available for service {name:?}"));
-    let namespace = request.info.namespace;
-    let mut port = (*port).to_owned();
-    if let Ok(number) = parse_int(&port) {
-        let service = get_cached(request, name)?;
-        let service_port = Service::of(&service).spec().ports().iter().find(|port| port.port() == number);
-        port = service_port
-            .ok_or_else(|| unavailable(format!("no service port {number} found for service {name:?}")))?
-            .name()
-            .to_owned();
-    }
-
-    let (_, endpoints) = request.app.resource_named("", "v1", "endpoints")?;
-    let (_, pods) = request.app.resource_named("", "v1", "pods")?;
-    let pods = pods.view()?;
-    // Without Endpoints, kube-apiserver reports the Service as not found.
-    let endpoints = endpoints
-        .view()?
-        .get(namespace, name)
-        .ok_or_else(|| ApiError::not_found("", "services", name))?
-        .value();
-
-    // Only accept real pod IPs. Otherwise anyone who may write Endpoints could reach any address through the front-end.
-    let is_pod = |address: &&EndpointAddress| {
-        let pod = pods
-            .get(namespace, address.target_ref().name())
-            .map(|pod| pod.value())
-            .unwrap_or_default();
-        address.target_ref().namespace() == namespace
-            && Pod::of(&pod).status().pod_ips().iter().any(|entry| entry.ip() == address.ip())
-    };
-
-    let subsets = Endpoints::of(&endpoints).subsets();
-    let mut candidates = Vec::new();
-    for subset in subsets {
-        if let Some(port) = subset.ports().iter().find(|entry| entry.name() == port) {
-            candidates.extend(
-                subset
-                    .addresses()
-                    .iter()
-                    .filter(is_pod)
-                    .map(|address| (address.ip().to_owned(), Some(port.port()))),
-            );
-        }
-    }
-
-    candidates
-        .choose(&mut rand::rng())
-        .cloned()
-        .ok_or_else(|| no_endpoints(if subsets.is_empty() { name } else { request.info.name() }))
-}
-
-fn unavailable(message: String) -> ApiError {
-    ApiError::failure(Cause::Unforeseen, StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailable", message)
 }
 
 impl<'a> SchemeNamePort<'a> {

@@ -4,7 +4,7 @@ use kuorum_cache::Namespaces;
 use kuorum_schema::Value;
 use kuorum_schema::api::admissionregistration_v1::ServiceReference;
 use kuorum_schema::api::core_v1::Service;
-use kuorum_schema::api::discovery_v1::EndpointSlice;
+use kuorum_schema::api::discovery_v1::{Endpoint, EndpointSlice};
 use kuorum_schema::request::Undecided;
 use rand::seq::SliceRandom;
 
@@ -107,18 +107,28 @@ impl ServiceRef {
 
 /// Returns the `host:port` of every ready endpoint that has the named port.
 pub fn ready_endpoints(slices: &[Value], port_name: &str) -> Vec<String> {
-    let mut addresses = Vec::new();
-    for slice in slices.iter().map(EndpointSlice::of) {
-        let port = slice.ports().iter().find(|port| port.name().unwrap_or_default() == port_name);
-        let Some(port) = port.and_then(|port| port.port()) else { continue };
-        let ready = slice
-            .endpoints()
-            .iter()
-            .filter(|endpoint| endpoint.conditions().ready() != Some(false));
-        let hosts = ready.filter_map(|endpoint| endpoint.addresses().first());
-        addresses.extend(hosts.map(|host| host_port(host, port)));
-    }
-    addresses
+    let targets = slices
+        .iter()
+        .flat_map(|slice| ready_targets(EndpointSlice::of(slice), port_name));
+    targets.map(|target| host_port(target.host, target.port)).collect()
+}
+
+/// A ready endpoint, with the address and the port that are dialed.
+pub struct Target<'a> {
+    pub endpoint: &'a Endpoint,
+    pub host: &'a str,
+    pub port: i64,
+}
+
+/// Returns the ready endpoints of a slice, if it has the named port.
+pub fn ready_targets<'a>(slice: &'a EndpointSlice, port_name: &str) -> impl Iterator<Item = Target<'a>> + use<'a> {
+    let port = slice.ports().iter().find(|port| port.name().unwrap_or_default() == port_name);
+    let port = port.and_then(|port| port.port());
+    let ready = slice
+        .endpoints()
+        .iter()
+        .filter(|endpoint| endpoint.conditions().ready() != Some(false));
+    ready.filter_map(move |endpoint| Some(Target { endpoint, host: endpoint.addresses().first()?, port: port? }))
 }
 
 pub fn host_port(host: &str, port: impl std::fmt::Display) -> String {

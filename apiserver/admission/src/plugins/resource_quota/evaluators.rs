@@ -37,6 +37,7 @@ pub struct UsageContext {
     /// The current Unix time in seconds.
     pub now: i64,
     pub devices: Devices,
+    pub features: Features,
 }
 
 /// Resources that are also counted under their legacy name, without `count/`.
@@ -92,7 +93,7 @@ impl Evaluator {
         } else {
             Devices::default()
         };
-        Ok(UsageContext { now: unix_now(), devices })
+        Ok(UsageContext { now: unix_now(), devices, features: app.features() })
     }
 
     /// Whether a request can change an object's usage, or the set of quotas that match it.
@@ -145,7 +146,7 @@ impl Evaluator {
     pub fn usage(self, descriptor: &ResourceDescriptor, object: &Value, context: &UsageContext) -> ResourceList {
         let mut used = ResourceList::from([(count_name(descriptor), count_quantity(1))]);
         match self {
-            Evaluator::Pods => add_pod_usage(Pod::of(object), context.now, &mut used),
+            Evaluator::Pods => add_pod_usage(Pod::of(object), context.now, context.features, &mut used),
             Evaluator::Services => add_service_usage(Service::of(object), &mut used),
             Evaluator::Claims => add_pvc_usage(PersistentVolumeClaim::of(object), &mut used),
             Evaluator::ResourceClaims => add_resource_claim_usage(ResourceClaim::of(object), context, &mut used),
@@ -216,11 +217,11 @@ impl Evaluator {
 }
 
 /// Whether an update changes a pod's usage, or the set of quotas that match it.
-pub fn changes_pod_usage(old: &Pod, new: &Pod) -> bool {
+pub fn changes_pod_usage(old: &Pod, new: &Pod, features: Features) -> bool {
     let now = unix_now();
     let [old, new] = [old, new].map(|pod| {
         let mut used = ResourceList::new();
-        add_pod_usage(pod, now, &mut used);
+        add_pod_usage(pod, now, features, &mut used);
         (used, is_terminating(pod))
     });
     old != new
@@ -260,7 +261,7 @@ fn usage_end(pod: &Pod) -> Option<i64> {
 }
 
 /// Adds a pod's usage. A terminal pod, or one past its deletion grace period, counts only toward `count/pods`.
-fn add_pod_usage(pod: &Pod, now: i64, used: &mut ResourceList) {
+fn add_pod_usage(pod: &Pod, now: i64, features: Features, used: &mut ResourceList) {
     if matches!(pod.status().phase(), "Failed" | "Succeeded") {
         return;
     }
@@ -271,7 +272,7 @@ fn add_pod_usage(pod: &Pod, now: i64, used: &mut ResourceList) {
     }
 
     used.insert("pods".to_owned(), count_quantity(1));
-    for (name, quantity) in resource_list::pod_total(pod, resource_list::REQUESTS) {
+    for (name, quantity) in resource_list::pod_total(pod, resource_list::REQUESTS, features) {
         match name.as_str() {
             "cpu" | "memory" | "ephemeral-storage" => {
                 used.insert(format!("requests.{name}"), quantity);
@@ -288,7 +289,7 @@ fn add_pod_usage(pod: &Pod, now: i64, used: &mut ResourceList) {
         }
     }
 
-    for (name, quantity) in resource_list::pod_total(pod, resource_list::LIMITS) {
+    for (name, quantity) in resource_list::pod_total(pod, resource_list::LIMITS, features) {
         if matches!(name.as_str(), "cpu" | "memory" | "ephemeral-storage") {
             used.insert(format!("limits.{name}"), quantity);
         }
@@ -358,7 +359,7 @@ fn add_resource_claim_usage(claim: &ResourceClaim, context: &UsageContext, used:
 
     let mut already_charged = ResourceList::new();
     if let Some(owner) = context.devices.accounting_pod(claim) {
-        add_pod_usage(Pod::of(&owner), context.now, &mut already_charged);
+        add_pod_usage(Pod::of(&owner), context.now, context.features, &mut already_charged);
     }
     let extended = context.devices.as_extended_requests(used);
     used.extend(resource_list::positive_difference(&extended, &already_charged));

@@ -434,7 +434,7 @@ fn only_some_updates_change_a_pods_usage() {
         (with("spec", "activeDeadlineSeconds", 60.into()), true),
         (pod(json!({"cpu": "500m"}), json!({})), true),
     ] {
-        assert_eq!(changes_pod_usage(Pod::of(&old), Pod::of(&new)), expected, "{new}");
+        assert_eq!(changes_pod_usage(Pod::of(&old), Pod::of(&new), context().features), expected, "{new}");
     }
 }
 

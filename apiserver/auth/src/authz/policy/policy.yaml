@@ -428,7 +428,9 @@ controllerRoles:
   - {verbs: [create, delete, list, patch, watch], groups: [""], resources: [pods]}
   - {verbs: [create, patch, update], groups: ["", events.k8s.io], resources: [events]}
   - {verbs: [create, get, list, watch], groups: [scheduling.k8s.io], resources: [podgroups, workloads],
-     when: {gate: WorkloadWithJob}}
+     when: {gate: WorkloadWithJob, until: "1.36"}}
+  - {verbs: [create, get, list, patch, update, watch], groups: [scheduling.k8s.io], resources: [podgroups, workloads],
+     when: {gate: WorkloadWithJob, since: "1.37"}}
 - name: kube-apiserver-serving-clustertrustbundle-publisher
   when: {gate: ClusterTrustBundle}
   rules:

@@ -2,6 +2,7 @@
 
 use kuorum_schema::api::batch_v1::{Job, JobSpec};
 use kuorum_schema::api::meta_v1::ObjectMeta;
+use kuorum_schema::changes::Change;
 use kuorum_schema::names;
 use kuorum_schema::value::ToValue;
 
@@ -200,10 +201,10 @@ fn validate_spec_and_selector(job: &Job, old: Option<&Job>, context: &Context, e
     validate::validate_selector(job, old, errors);
 }
 
-/// Upstream validates an updated Job like a new one first, so some errors are reported twice.
+/// Before 1.37, upstream validates an updated Job like a new one first, so some errors are reported twice.
 fn revalidate(new: &Job, old: Option<&Job>, context: &Context) -> Errors {
     let mut errors = Errors::new();
-    if old.is_some() && context.subresource.is_empty() {
+    if old.is_some() && context.subresource.is_empty() && !context.features.has(Change::SINGLE_JOB_VALIDATION) {
         metadata::validate_at(
             new.metadata(),
             &Path::METADATA,
@@ -228,6 +229,9 @@ fn validate_update(new: &Job, old: &Job, context: &Context) -> Errors {
     validate_spec_and_selector(new, Some(old), context, &mut errors);
     job_update::validate(new, old, context.features, &mut errors);
     job_scheduling::validate_update(new.spec(), old.spec(), &mut errors);
+    if context.features.has(Change::SINGLE_JOB_VALIDATION) {
+        validate::validate_name_with_index(new, &mut errors);
+    }
     errors
 }
 

@@ -7,6 +7,8 @@ use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{
     AppArmorProfile, Container, PodSecurityContext, PodSpec, SeccompProfile, SecurityContext, Sysctl,
 };
+use kuorum_schema::changes::Change;
+use kuorum_schema::features::Features;
 use kuorum_schema::names;
 use kuorum_schema::value::Name;
 
@@ -107,6 +109,14 @@ fn validate_app_armor(profile: &AppArmorProfile, path: &Path, errors: &mut Error
     }
 }
 
+/// Upstream: `validateShareProcessNamespace`.
+pub fn validate_shared_processes(spec: &PodSpec, path: &Path, errors: &mut Errors) {
+    if spec.share_process_namespace() == Some(true) && spec.host_pid() {
+        let detail = "ShareProcessNamespace and HostPID cannot both be enabled";
+        errors.push(FieldError::invalid(path.child(PodSpec::SHARE_PROCESS_NAMESPACE), &true.into(), detail));
+    }
+}
+
 /// Upstream: `validatePodSpecSecurityContext`.
 pub fn validate_pod_context(pod: &PodSpecContext, path: &Path, errors: &mut Errors) {
     let context = pod.spec.security_context();
@@ -132,9 +142,8 @@ pub fn validate_pod_context(pod: &PodSpecContext, path: &Path, errors: &mut Erro
         }
     }
 
-    if pod.spec.share_process_namespace() == Some(true) && pod.spec.host_pid() {
-        let detail = "ShareProcessNamespace and HostPID cannot both be enabled";
-        errors.push(FieldError::invalid(path.child(PodSpec::SHARE_PROCESS_NAMESPACE), &true.into(), detail));
+    if !pod.options.features.has(Change::HOST_NAMESPACES_IN_SPEC) {
+        validate_shared_processes(pod.spec, &path, errors);
     }
 
     validate_sysctls(pod, context, &path, errors);
@@ -294,7 +303,7 @@ pub fn validate_host_users(pod: &PodSpecContext, path: &Path, errors: &mut Error
 
 /// Validates `spec.os` and forbids the fields of the other operating system. Upstream: `validateOS`, `validateLinux`,
 /// `validateWindows`.
-pub fn validate_os(spec: &PodSpec, path: &Path, errors: &mut Errors) {
+pub fn validate_os(spec: &PodSpec, features: Features, path: &Path, errors: &mut Errors) {
     let os = spec.os();
     if !os.is_object() {
         return;
@@ -303,7 +312,7 @@ pub fn validate_os(spec: &PodSpec, path: &Path, errors: &mut Errors) {
     match os.name() {
         "" => errors.push(FieldError::required(path.child("os.name"), "")),
         "linux" => validate_linux(spec, path, errors),
-        "windows" => windows::validate_windows(spec, path, errors),
+        "windows" => windows::validate_windows(spec, features, path, errors),
         other => errors.push(FieldError::not_supported(path.child(PodSpec::OS), &other.into(), &["linux", "windows"])),
     }
 }

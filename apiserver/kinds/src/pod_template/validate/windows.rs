@@ -2,6 +2,8 @@
 
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{PodSecurityContext, PodSpec, SecurityContext, WindowsSecurityContextOptions};
+use kuorum_schema::changes::Change;
+use kuorum_schema::features::Features;
 use kuorum_schema::names;
 use kuorum_schema::value::Name;
 
@@ -165,18 +167,25 @@ pub fn validate_windows_host_process(spec: &PodSpec, options: &Options, path: &P
 }
 
 /// Upstream: `validateWindows`.
-pub fn validate_windows(spec: &PodSpec, path: &Path, errors: &mut Errors) {
+pub fn validate_windows(spec: &PodSpec, features: Features, path: &Path, errors: &mut Errors) {
     let detail = "cannot be set for a windows pod";
     let context = spec.security_context();
     let field_path = path.child(PodSpec::SECURITY_CONTEXT);
 
-    for key in NOT_FOR_WINDOWS_PODS {
-        // Host namespaces are spec fields in the API, but security context fields in upstream's internal type.
-        let (value, field_path) = match key {
-            PodSpec::HOST_USERS | PodSpec::HOST_PID | PodSpec::HOST_IPC | PodSpec::SHARE_PROCESS_NAMESPACE => {
-                (&spec[key], path)
-            }
-            _ => (context.as_sent(key), &field_path),
+    // Before 1.37, upstream's internal type has the host namespaces among the fields of the security context.
+    let is_in_spec = |key: &Name| {
+        matches!(*key, PodSpec::HOST_USERS | PodSpec::HOST_PID | PodSpec::HOST_IPC | PodSpec::SHARE_PROCESS_NAMESPACE)
+    };
+    let mut keys = NOT_FOR_WINDOWS_PODS;
+    if features.has(Change::HOST_NAMESPACES_IN_SPEC) {
+        keys.sort_by_key(is_in_spec);
+    }
+
+    for key in keys {
+        let (value, field_path) = if is_in_spec(&key) {
+            (&spec[key], path)
+        } else {
+            (context.as_sent(key), &field_path)
         };
 
         let set = match value {

@@ -8,6 +8,7 @@ use kuorum_schema::api::core_v1::{
     Affinity, Container, Pod, PodAffinity, PodAffinityTerm, PodCondition, PodSpec, PodStatus,
 };
 use kuorum_schema::api::meta_v1::LabelSelectorRequirement;
+use kuorum_schema::changes::Change;
 use kuorum_schema::features::{Features, Gate};
 use kuorum_schema::value::{Name, ToValue};
 use kuorum_schema::{json, object};
@@ -50,13 +51,7 @@ pub fn create(pod: &mut Pod, context: &Context) {
 pub fn update(new: &mut Pod, old: &Pod, context: &Context) {
     let features = context.features;
     match context.subresource {
-        // A client that does not know pod-level resources omits them.
-        "" if features.enabled(Gate::PodLevelResourcesFixDefaulting)
-            && new.spec().resources().is_null()
-            && !old.spec().resources().is_null() =>
-        {
-            new.spec_mut().or_insert().resources_mut().copy_from(old.spec());
-        }
+        "" if features.enabled(Gate::PodLevelResourcesFixDefaulting) => keep_pod_level_resources(new, old),
         "status" => {
             let meta = new.metadata_mut().or_insert();
             meta.owner_references_mut().copy_from(old.metadata());
@@ -65,6 +60,9 @@ pub fn update(new: &mut Pod, old: &Pod, context: &Context) {
             if status.qos_class().is_empty() {
                 status.qos_class_mut().copy_from(old.status());
             }
+            if features.has(Change::KEPT_CLAIM_STATUSES) {
+                keep_claim_statuses(status, old.status());
+            }
             keep_observed_generations(status, old.status());
         }
         "ephemeralcontainers" => {
@@ -72,8 +70,36 @@ pub fn update(new: &mut Pod, old: &Pod, context: &Context) {
             restore_from_old(new, old);
             new.spec_mut().or_insert().ephemeral_containers_mut().copy_from(&requested);
         }
-        "resize" => drop_non_resize_updates(new, old, features),
+        "resize" => {
+            drop_non_resize_updates(new, old, features);
+            if features.enabled(Gate::PodLevelResourcesFixDefaulting) {
+                keep_pod_level_resources(new, old);
+                if features.enabled(Gate::PodLevelResources) {
+                    resources::complete_pod_level(new.spec_mut().or_insert());
+                }
+            }
+        }
         _ => {}
+    }
+}
+
+/// A client that does not know pod-level resources omits them.
+fn keep_pod_level_resources(new: &mut Pod, old: &Pod) {
+    if new.spec().resources().is_null() && !old.spec().resources().is_null() {
+        new.spec_mut().or_insert().resources_mut().copy_from(old.spec());
+    }
+}
+
+/// An older client omits these, and the Pod's node would lose access to the claims. An empty list still clears one.
+fn keep_claim_statuses(status: &mut PodStatus, old: &PodStatus) {
+    for field in [
+        PodStatus::RESOURCE_CLAIM_STATUSES,
+        PodStatus::EXTENDED_RESOURCE_CLAIM_STATUS,
+        PodStatus::NODE_ALLOCATABLE_RESOURCE_CLAIM_STATUSES,
+    ] {
+        if status.as_sent(field).is_null() && !old[field].is_null() {
+            status.set_member(field, old[field].clone());
+        }
     }
 }
 

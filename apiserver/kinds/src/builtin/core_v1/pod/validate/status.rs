@@ -21,6 +21,7 @@ use crate::field::{Errors, FieldError};
 use crate::internal;
 use crate::path::Path;
 use crate::pod_template::containers_by_name;
+use crate::pod_template::resources::quantity;
 use crate::validators::{invalid_each, invalid_each_named, one_of, validate_legacy_ip};
 
 /// Maximum length of a resource health message.
@@ -92,7 +93,7 @@ pub fn update(new: &Pod, old: &Pod, options: &Options, errors: &mut Errors) {
     }
 
     for (list, containers) in STATUSES {
-        validate_allocated_resources(status, list, containers, new.spec(), errors);
+        validate_allocated_resources(new, list, containers, options.features, errors);
     }
 
     if options.features.enabled(Gate::ImageVolumeWithDigest) {
@@ -427,9 +428,11 @@ fn validate_users(status: &PodStatus, list: Name, spec: &PodSpec, features: Feat
 
 /// Resource health may be reported only for requested resources. Upstream:
 /// `validateContainerStatusAllocatedResourcesStatus`.
-fn validate_allocated_resources(status: &PodStatus, list: Name, containers: Name, spec: &PodSpec, errors: &mut Errors) {
+fn validate_allocated_resources(pod: &Pod, list: Name, containers: Name, features: Features, errors: &mut Errors) {
+    let status = pod.status();
     let path = Path::STATUS.child(list);
-    let containers = LazyCell::new(|| containers_by_name(spec, &[containers]));
+    let containers = LazyCell::new(|| containers_by_name(pod.spec(), &[containers]));
+    let extended = LazyCell::new(|| extended_claim_names(status.extended_resource_claim_status()));
     let mut claims: HashMap<&str, HashSet<String>> = HashMap::new();
 
     for (i, container_status) in container_statuses(status, list).iter().enumerate() {
@@ -447,8 +450,16 @@ fn validate_allocated_resources(status: &PodStatus, list: Name, containers: Name
             let field_path = field_path.index(j);
             let name = report.name();
             if let Some(container) = containers.get(container_status.name()) {
-                let claims = claims.entry(container.name()).or_insert_with(|| claim_names(container));
-                validate_requested(name, container, claims, &field_path.child(ResourceStatus::NAME), errors);
+                let claims = claims.entry(container.name()).or_insert_with(|| {
+                    let mut names = claim_names(container);
+                    if features.has(Change::EXTENDED_RESOURCE_HEALTH) {
+                        let own = extended.get(container.name()).into_iter().flatten();
+                        let requested = own.filter(|claim| is_requested(container, claim.resource));
+                        names.extend(requested.map(|claim| claim.name.clone()));
+                    }
+                    names
+                });
+                validate_requested(name, container, claims, features, &field_path.child(ResourceStatus::NAME), errors);
             }
 
             let mut seen: HashSet<&str> = HashSet::new();
@@ -480,8 +491,19 @@ fn validate_allocated_resources(status: &PodStatus, list: Name, containers: Name
     }
 }
 
-fn validate_requested(name: &str, container: &Container, claims: &HashSet<String>, path: &Path, errors: &mut Errors) {
+fn validate_requested(
+    name: &str,
+    container: &Container,
+    claims: &HashSet<String>,
+    features: Features,
+    path: &Path,
+    errors: &mut Errors,
+) {
     let (is_requested, detail) = match name.strip_prefix("claim:") {
+        Some(claim) if features.has(Change::EXTENDED_RESOURCE_HEALTH) => (
+            claims.contains(claim),
+            "must match one of the container's resource claims as 'claim:<claimName>/<requestName>' when container.resources.claims[*].request is set or 'claim:<claimName>' when it is empty",
+        ),
         Some(claim) => (
             claims.contains(claim),
             "must match one of the container's resource claims in a format 'claim:<claimName>/<request>' or 'claim:<claimName>' if request is empty",
@@ -502,4 +524,26 @@ fn claim_names(container: &Container) -> HashSet<String> {
         request => format!("{}/{request}", claim.name()),
     };
     container.resources().claims().iter().map(name).collect()
+}
+
+/// The request that the scheduler has made for one of a container's extended resources.
+struct ExtendedClaim<'a> {
+    /// As the status names it: `claim/request`.
+    name: String,
+    resource: &'a str,
+}
+
+/// Returns those requests by container. Upstream: `matchesExtendedResourceClaimStatus`.
+fn extended_claim_names(status: &PodExtendedResourceClaimStatus) -> HashMap<&str, Vec<ExtendedClaim<'_>>> {
+    let mut claims: HashMap<_, Vec<_>> = HashMap::new();
+    for mapping in status.request_mappings() {
+        let name = format!("{}/{}", status.resource_claim_name(), mapping.request_name());
+        let claim = ExtendedClaim { name, resource: mapping.resource_name() };
+        claims.entry(mapping.container_name()).or_default().push(claim);
+    }
+    claims
+}
+
+fn is_requested(container: &Container, resource: &str) -> bool {
+    quantity(&container.resources().requests().raw()[resource]).is_some_and(|amount| !amount.is_zero())
 }
