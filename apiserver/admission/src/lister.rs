@@ -51,9 +51,17 @@ impl Lister {
         request: &ResourceRequest<'_>,
         namespace: &str,
     ) -> Result<Vec<T>, ApiError> {
+        self.list(request, Namespaces::Only(namespace))
+    }
+
+    pub fn list<T: DeserializeOwned>(
+        self,
+        request: &ResourceRequest<'_>,
+        namespaces: Namespaces<'_>,
+    ) -> Result<Vec<T>, ApiError> {
         let resource = self.resource(request)?;
-        resource.check_all_readable(Namespaces::Only(namespace)).map_err(store_error)?;
-        let mut cursor = resource.view()?.snapshot().cursor(Namespaces::Only(namespace), "");
+        resource.check_all_readable(namespaces).map_err(store_error)?;
+        let mut cursor = resource.view()?.snapshot().cursor(namespaces, "");
         let mut objects = Vec::with_capacity(cursor.remaining());
         while let Some(object) = cursor.next_object() {
             objects.push(parse(&object.json(), object.name())?);

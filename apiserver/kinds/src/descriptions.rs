@@ -90,10 +90,11 @@ mod tests {
     }
 
     #[test]
-    fn every_column_of_the_latest_release_is_described() {
+    fn every_field_that_a_column_of_the_latest_release_shows_is_described() {
         let kinds = GROUP_VERSIONS.iter().flat_map(|gv| gv.kinds);
         for kind in kinds.filter(|kind| kind.exists_in(Release::LATEST)) {
-            for column in kind.hooks.table.iter().flat_map(|printer| printer.columns) {
+            let columns = kind.hooks.table.iter().flat_map(|printer| printer.columns);
+            for column in columns.filter(|column| matches!(column.doc, Doc::Field(..))) {
                 assert!(!of(column, Release::LATEST).is_empty(), "{} {}", kind.kind, column.name);
             }
         }

@@ -86,7 +86,12 @@ pub fn render_indented_in(release: Release, name: &'static str, object: &Value) 
 
 /// Renders a list of the internal type `name`, or `null` if it is unset.
 pub fn render_list(name: &'static str, list: &Value) -> String {
-    let mut printer = Printer { out: String::new(), depth: None, release: Release::BASELINE };
+    render_list_in(Release::BASELINE, name, list)
+}
+
+/// Like [`render_list`], for a type whose fields depend on the release.
+pub fn render_list_in(release: Release, name: &'static str, list: &Value) -> String {
+    let mut printer = Printer { out: String::new(), depth: None, release };
     printer.write_value(&GoType::List(Box::new(GoType::Struct(name))), list, &Value::Null);
     printer.out
 }

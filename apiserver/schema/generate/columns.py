@@ -15,8 +15,8 @@ import descriptions
 
 TABLE = Path(__file__).resolve().parent.parent / "catalog/columns.json"
 PRINTERS = "pkg/printers/internalversion"
-# The columns of these types have the same text in every release that serves them.
-UNCHANGED = ("CertificateSigningRequest", "ClusterRoleBinding", "RoleBinding")
+# The tables of these types have their own texts.
+LITERAL = ("CertificateSigningRequest", "ClusterRoleBinding", "RoleBinding")
 
 
 def shown(checkout: Path) -> Iterator[tuple[str, str, str]]:
@@ -24,7 +24,7 @@ def shown(checkout: Path) -> Iterator[tuple[str, str, str]]:
     printers = (checkout / PRINTERS / "printers.go").read_text()
     packages = dict(re.findall(r'^\t(\w+) "(k8s\.io/api/.+)"$', printers, re.MULTILINE))
     for alias, name, field in re.findall(r'(\w+)\.(\w+)\{\}\.SwaggerDoc\(\)\["(\w+)"\]', printers):
-        if alias in packages and not name.startswith(UNCHANGED):
+        if alias in packages and not name.startswith(LITERAL):
             source = (checkout / "staging/src" / packages[alias] / "types_swagger_doc_generated.go").read_text()
             entries = source.partition(f"var map_{name} = ")[2].partition("\n}")[0]
             if text := re.search(rf'^\t"{field}": +(".*"),$', entries, re.MULTILINE):

@@ -24,6 +24,8 @@ Fields = list[str]
 def flatten(fields: Fields, structs: dict[str, Fields]) -> Iterator[str]:
     for field in fields:
         embedded = field.removeprefix("...")
+        if embedded == "TypeMeta":  # Conversion clears it.
+            continue
         if embedded != field and embedded != METADATA:
             yield from flatten(structs.get(embedded, [embedded]), structs)
         else:

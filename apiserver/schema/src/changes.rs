@@ -93,6 +93,10 @@ impl Change {
     pub const SINGLE_JOB_VALIDATION: Self = Self(Release::new(37));
     /// A TokenRequest may name a webhook configuration, with attestations. Without its gate, it gets an error for that.
     pub const WEBHOOK_TOKEN_REQUESTS: Self = Self(Release::new(37));
+    /// A write to the status of a PodCertificateRequest owns no metadata.
+    pub const POD_CERTIFICATE_STATUS_RESETS_METADATA: Self = Self(Release::new(37));
+    /// An empty `type` in a priority level is reported as required, and no longer as unsupported.
+    pub const REQUIRED_PRIORITY_LEVEL_TYPES: Self = Self(Release::new(37));
     /// NamespaceLifecycle admits updates in a namespace that no longer exists.
     pub const UPDATES_NEED_NO_NAMESPACE: Self = Self(Release::new(37));
     /// The syntax of a patch is checked first, with other messages.

@@ -169,7 +169,12 @@ async fn every_version_is_validated() {
         assert_invalid(response, "spec.devices.requests[0].adminAccess");
 
         let tainted = slice(version, "s", json!({"taints": [{"key": "k"}]}));
-        assert_invalid(server.post(&slices(version), &tainted).await, "spec.devices[0].taints[0].effect");
+        let device = if version == "v1beta1" {
+            "spec.devices[0].basic"
+        } else {
+            "spec.devices[0]"
+        };
+        assert_invalid(server.post(&slices(version), &tainted).await, &format!("{device}.taints[0].effect"));
     }
 }
 

@@ -2,6 +2,7 @@
 //! only if the kubelet of every node that can use it knows that.
 
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_cache::Namespaces;
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{NodeSelector, NodeSelectorRequirement};
 use kuorum_schema::api::resource_v1::{Device, ResourceSlice, ResourceSliceSpec};
@@ -57,7 +58,7 @@ fn check(review: &Review<'_>, slice: &ResourceSlice) -> Result<(), ApiError> {
 
     let mut lacking: Vec<Node> = Vec::new();
     if placements.iter().any(|(_, placement)| !matches!(placement, Placement::Node(_))) {
-        lacking = NODES.list_in(review.request, "")?;
+        lacking = NODES.list(review.request, Namespaces::All)?;
         lacking.retain(Node::lacks_feature);
     }
 
@@ -88,7 +89,8 @@ enum Placement<'a> {
 impl<'a> Placement<'a> {
     fn of(device: &'a Device, spec: &'a ResourceSliceSpec) -> Self {
         let selector = device.node_selector().present().or(spec.node_selector().present());
-        match (device.node_name().or(spec.node_name()), selector) {
+        let name = device.node_name().or(spec.node_name()).filter(|name| !name.is_empty());
+        match (name, selector) {
             (Some(name), _) => Placement::Node(name),
             (None, Some(selector)) => Placement::Selected(selector),
             (None, None) => Placement::Everywhere,

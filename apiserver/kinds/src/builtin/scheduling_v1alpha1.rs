@@ -26,6 +26,7 @@ pub const KINDS: &[ResourceDescriptor] = &[ResourceDescriptor {
     until: Some(Release::new(35)),
     hash_version: Some("v1alpha1"),
     declarative: false,
+    unconditional_update: true,
     hooks: Hooks {
         from_storage: Some(from_beta),
         to_storage: Some(to_beta),

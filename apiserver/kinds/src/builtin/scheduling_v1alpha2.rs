@@ -45,6 +45,7 @@ const fn alpha(beta: ResourceDescriptor, hooks: Hooks) -> ResourceDescriptor {
         since,
         until: Some(since),
         hash_version,
+        unconditional_update: true,
         hooks,
         ..beta.in_version("v1alpha2")
     }

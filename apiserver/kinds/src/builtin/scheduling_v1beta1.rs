@@ -13,6 +13,7 @@ const NAMESPACED: ResourceDescriptor = ResourceDescriptor {
     since: Release::new(37),
     gate: Some(Gate::GenericWorkload),
     declarative: true,
+    unconditional_update: false,
     ..ResourceDescriptor::NAMESPACED
 };
 

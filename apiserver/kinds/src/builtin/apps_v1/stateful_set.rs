@@ -9,6 +9,7 @@ use kuorum_schema::api::apps_v1::{
 use kuorum_schema::api::core_v1::{PersistentVolumeClaim, PersistentVolumeClaimVolumeSource, PodTemplateSpec, Volume};
 use kuorum_schema::changes::Change;
 use kuorum_schema::features::{Features, Gate};
+use kuorum_schema::patch::gofmt::quote;
 use kuorum_schema::value::{Name, ToValue};
 use kuorum_schema::{Value, object};
 
@@ -18,6 +19,7 @@ use crate::descriptor::ResourceDescriptor;
 use crate::equality::equal_field;
 use crate::field::{Errors, FieldError, name_is_dns_label};
 use crate::hooks::{Context, Hooks};
+use crate::internal;
 use crate::path::Path;
 use crate::pod_template::validate;
 use crate::pod_template::{claim_spec, defaults};
@@ -189,7 +191,15 @@ fn validate_immutable_fields(
             let detail = "updates to statefulset spec for fields other than 'replicas', 'ordinals', 'template', 'updateStrategy', 'revisionHistoryLimit', 'persistentVolumeClaimRetentionPolicy' and 'minReadySeconds' are forbidden";
             return errors.push(FieldError::forbidden("spec", detail));
         }
-        errors.push(FieldError::invalid(Path::SPEC.child(key), &after[key], "field is immutable"));
+        let value = after.as_sent(key);
+        let rendered = match key {
+            StatefulSetSpec::SELECTOR => internal::render("LabelSelector", value),
+            StatefulSetSpec::VOLUME_CLAIM_TEMPLATES => {
+                internal::render_list_in(features.release(), "PersistentVolumeClaim", value)
+            }
+            _ => quote(value.as_str().unwrap_or_default()),
+        };
+        errors.push(FieldError::invalid_rendered(Path::SPEC.child(key), &rendered, "field is immutable"));
     }
 }
 

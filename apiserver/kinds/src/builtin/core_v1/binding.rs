@@ -12,7 +12,8 @@ use crate::pod_template::validate::{Options, annotations};
 pub fn validate(binding: &Binding, features: Features) -> Errors {
     let target = binding.target();
     let mut errors = Errors::new();
-    if !matches!(target.kind(), "" | "Node") {
+    let is_node = matches!(target.kind(), "" | "Node");
+    if !is_node {
         errors.push(FieldError::not_supported_plain(
             "target.kind",
             &target[ObjectReference::KIND],
@@ -22,7 +23,7 @@ pub fn validate(binding: &Binding, features: Features) -> Errors {
 
     if target.name().is_empty() {
         errors.push(FieldError::required("target.name", ""));
-    } else if features.has(Change::BINDING_NODE_NAME) {
+    } else if is_node && features.has(Change::BINDING_NODE_NAME) {
         for message in names::validate_dns1123_subdomain(target.name()) {
             errors.push(FieldError::invalid("target.name", &target.name().into(), &message));
         }

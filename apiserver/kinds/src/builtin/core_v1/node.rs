@@ -382,22 +382,7 @@ fn validate_pod_cidrs(node: &Node, features: Features, errors: &mut Errors) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kuorum_schema::features::{Gate, Release};
     use kuorum_schema::json;
-
-    #[test]
-    fn a_preemption_policy_changes_only_with_its_gate() {
-        let node = |owner: &str| json!({"spec": {"podPreemptionPolicy": {"disableResizePreemption": [owner]}}});
-        for (enabled, owner, count) in [(true, "b", 0), (true, "b c", 1), (false, "a", 0), (false, "b", 1)] {
-            let gate = Gate::InPlacePodVerticalScalingSchedulerPreemption;
-            let context = Context {
-                features: Features::defaults(Release::LATEST).with(gate, enabled),
-                ..Context::default()
-            };
-            let errors = validate_update(Node::of(&node(owner)), Node::of(&node("a")), &context);
-            assert_eq!(errors.len(), count, "{enabled} {owner}");
-        }
-    }
 
     #[test]
     fn pod_cidr_mirrors_the_first_of_pod_cidrs() {

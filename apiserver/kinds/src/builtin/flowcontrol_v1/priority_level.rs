@@ -5,6 +5,9 @@ use kuorum_schema::api::flowcontrol_v1::{
     FlowSchema, LimitResponse, LimitedPriorityLevelConfiguration, PriorityLevelConfiguration,
     PriorityLevelConfigurationSpec, QueuingConfiguration,
 };
+use kuorum_schema::changes::Change;
+use kuorum_schema::features::Features;
+use kuorum_schema::value::name::TYPE;
 
 use super::{conditions, mandatory};
 use crate::field::{Errors, FieldError};
@@ -12,14 +15,14 @@ use crate::hooks::{Context, Hooks};
 use crate::metadata::Pass;
 use crate::path::Path;
 use crate::table::{self, AGE, NAME, TablePrinter};
-use crate::validators::one_of;
+use crate::validators::{one_of, required_one_of};
 
 pub const HOOKS: Hooks<PriorityLevelConfiguration> = Hooks {
     default: Some(default),
     prepare_update: Some(prepare_update),
-    validate_create: Some(|level, _| validate(level)),
+    validate_create: Some(|level, context| validate(level, context.features)),
     validate_update: Some(|new, _, context| match context.subresource {
-        "" => validate(new),
+        "" => validate(new, context.features),
         _ => conditions::validate(FlowSchema::of(new)),
     }),
     table: Some(TABLE),
@@ -93,7 +96,7 @@ fn prepare_update(new: &mut PriorityLevelConfiguration, old: &PriorityLevelConfi
 }
 
 /// Upstream: `ValidatePriorityLevelConfiguration`.
-fn validate(level: &PriorityLevelConfiguration) -> Errors {
+fn validate(level: &PriorityLevelConfiguration, features: Features) -> Errors {
     let mut errors = Errors::new();
     if level.metadata().annotations().contains_key(BETA_ANNOTATION) {
         let detail = format!("annotation '{BETA_ANNOTATION}' is forbidden");
@@ -130,13 +133,13 @@ fn validate(level: &PriorityLevelConfiguration) -> Errors {
             }
 
             if limited.is_object() {
-                validate_limited(limited, &path.child(PriorityLevelConfigurationSpec::LIMITED), &mut errors);
+                validate_limited(limited, features, &path.child(PriorityLevelConfigurationSpec::LIMITED), &mut errors);
             } else {
                 let detail = "must not be empty when type is Limited";
                 errors.push(FieldError::required(path.child(PriorityLevelConfigurationSpec::LIMITED), detail));
             }
         }
-        _ => one_of(spec, PriorityLevelConfigurationSpec::TYPE, &["Exempt", "Limited"], &path, &mut errors),
+        _ => reject_type(spec, &["Exempt", "Limited"], features, &path, &mut errors),
     }
 
     mandatory::validate_priority_level(level, &mut errors);
@@ -144,10 +147,20 @@ fn validate(level: &PriorityLevelConfiguration) -> Errors {
 }
 
 /// Upstream: `ValidateLimitedPriorityLevelConfiguration`.
-fn validate_limited(limited: &LimitedPriorityLevelConfiguration, path: &Path, errors: &mut Errors) {
+/// Reports a union whose `type` is none of `known`.
+fn reject_type(union: &Value, known: &[&str], features: Features, path: &Path, errors: &mut Errors) {
+    if features.has(Change::REQUIRED_PRIORITY_LEVEL_TYPES) {
+        required_one_of(union, TYPE, known, path, errors);
+    } else {
+        one_of(union, TYPE, known, path, errors);
+    }
+}
+
+fn validate_limited(limited: &LimitedPriorityLevelConfiguration, features: Features, path: &Path, errors: &mut Errors) {
     validate_nominal_shares(limited.nominal_concurrency_shares(), path, errors);
     validate_limit_response(
         limited.limit_response(),
+        features,
         &path.child(LimitedPriorityLevelConfiguration::LIMIT_RESPONSE),
         errors,
     );
@@ -195,7 +208,7 @@ const QUEUES_MAX: i64 = 10_000_000;
 const HASH_BITS_MAX: i64 = 60;
 
 /// Upstream: `ValidateLimitResponse`.
-fn validate_limit_response(response: &LimitResponse, path: &Path, errors: &mut Errors) {
+fn validate_limit_response(response: &LimitResponse, features: Features, path: &Path, errors: &mut Errors) {
     let queuing = response.queuing();
     let field_path = path.child(LimitResponse::QUEUING);
     match response.r#type() {
@@ -258,6 +271,6 @@ fn validate_limit_response(response: &LimitResponse, path: &Path, errors: &mut E
                 ));
             }
         }
-        _ => one_of(response, LimitResponse::TYPE, &["Queue", "Reject"], path, errors),
+        _ => reject_type(response, &["Queue", "Reject"], features, path, errors),
     }
 }

@@ -3,12 +3,13 @@
 use kuorum_schema::Value;
 use kuorum_schema::api::rbac_v1::RoleBinding;
 use kuorum_schema::changes::Change;
+use kuorum_schema::features::Release;
 
 use super::validate;
 use crate::field::Errors;
 use crate::hooks::{Context, Hooks};
 use crate::metadata::Pass;
-use crate::table::{self, AGE, NAME, TablePrinter};
+use crate::table::{self, AGE, Column, Doc, NAME, TablePrinter};
 
 const GROUP: &str = "rbac.authorization.k8s.io";
 
@@ -28,13 +29,19 @@ pub const CLUSTER: Hooks<RoleBinding> = Hooks {
     ..Hooks::NONE
 };
 
+const fn role_column(before: &'static str, after: &'static str) -> Column {
+    Column {
+        doc: Doc::Reworded { before, since: Release::new(37), after },
+        ..table::column("Role", "string", "")
+    }
+}
+
 const ROLE_TABLE: TablePrinter<RoleBinding> = TablePrinter::new(
     &[
         NAME,
-        table::column(
-            "Role",
-            "string",
+        role_column(
             "RoleRef can reference a Role in the current namespace or a ClusterRole in the global namespace. If the RoleRef cannot be resolved, the Authorizer must return an error.",
+            "roleRef can reference a Role in the current namespace or a ClusterRole in the global namespace. If the RoleRef cannot be resolved, the Authorizer must return an error.",
         ),
         AGE,
         table::column("Users", "string", "Users in the roleBinding").wide(),
@@ -47,10 +54,9 @@ const ROLE_TABLE: TablePrinter<RoleBinding> = TablePrinter::new(
 const CLUSTER_TABLE: TablePrinter<RoleBinding> = TablePrinter::new(
     &[
         NAME,
-        table::column(
-            "Role",
-            "string",
+        role_column(
             "RoleRef can only reference a ClusterRole in the global namespace. If the RoleRef cannot be resolved, the Authorizer must return an error.",
+            "roleRef can only reference a ClusterRole in the global namespace. If the RoleRef cannot be resolved, the Authorizer must return an error.",
         ),
         AGE,
         table::column("Users", "string", "Users in the clusterRoleBinding").wide(),

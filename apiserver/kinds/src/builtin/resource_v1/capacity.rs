@@ -161,69 +161,70 @@ fn validate_range(
 
     let step = bound(Range::STEP);
     let named = [("default", Some(*default)), ("min", Some(min)), ("max", max), ("step", step)];
-    let Some(scale) = step_scale(&named, features, path, errors) else {
+    let values = Vec::from_iter(named.into_iter().filter_map(|(name, value)| Some((name, value?))));
+    let in_millis =
+        features.enabled(Gate::DRAFractionalCapacityRange) && values.iter().any(|(_, value)| is_fractional(value));
+    if in_millis && !all_fit(&values, milli_problem, path, errors) {
         return;
-    };
-    let (Some(step), path) = (step, path.child(Range::STEP)) else {
-        return;
-    };
-    // Earlier releases accept a negative step, and divide by a zero one.
-    if step.is_zero() || (step.sign() < 0 && features.has(Change::BOUNDED_CAPACITY_RANGES)) {
-        return errors.push(invalid(path, &step, "must be greater than zero"));
     }
-    validate_step(&step, &min, [Some(*default), max], scale, capacity_value, &path, errors);
+
+    let Some(step) = step else { return };
+    let step_path = path.child(Range::STEP);
+    let is_bounded = features.has(Change::BOUNDED_CAPACITY_RANGES);
+    // Earlier releases accept a negative step, and divide by a zero one.
+    if step.is_zero() || (step.sign() < 0 && is_bounded) {
+        return errors.push(invalid(step_path, &step, "must be greater than zero"));
+    }
+
+    let next = min + step;
+    if next > *capacity_value {
+        errors.push(invalid(step_path, &step, &over(&format!("one step {next}"))));
+    }
+    if in_millis || !is_bounded || all_fit(&values, whole_problem, path, errors) {
+        validate_multiples(&step, &min, [Some(*default), max], if in_millis { -3 } else { 0 }, &step_path, errors);
+    }
 }
 
 fn is_fractional(candidate: &Quantity) -> bool {
     candidate.round_up(0) != *candidate
 }
 
-/// Returns the power of ten in whose units steps are counted, or `None` if a value does not fit into 64 bits of them.
-fn step_scale(
-    named: &[(&'static str, Option<Quantity>)],
-    features: Features,
+/// Reports the `problem` of each named value, and returns whether there was none.
+fn all_fit(
+    values: &[(&'static str, Quantity)],
+    problem: fn(&Quantity) -> Option<&'static str>,
     path: &Path,
     errors: &mut Errors,
-) -> Option<i32> {
-    let values = || named.iter().filter_map(|(name, value)| Some((*name, (*value)?)));
-    let in_millis =
-        features.enabled(Gate::DRAFractionalCapacityRange) && values().any(|(_, value)| is_fractional(&value));
-
-    let checks_whole = features.has(Change::BOUNDED_CAPACITY_RANGES)
-        && values().any(|(name, value)| name == "step" && value.sign() > 0);
-    let problem = |value: Quantity| {
-        if in_millis {
-            let fits = Quantity::from_millis(value.milli_value(), DECIMAL) == value;
-            (!fits).then_some("value cannot be represented as a milli value")
-        } else if value.sign() < 0 {
-            checks_whole.then_some("must be greater than or equal to 0")
-        } else {
-            (checks_whole && value > Quantity::from_i64(i64::MAX, DECIMAL))
-                .then_some("must not be larger than 9223372036854775807")
-        }
-    };
-
+) -> bool {
+    let problems = values
+        .iter()
+        .filter_map(|(name, value)| Some(invalid(path.child(*name), value, problem(value)?)));
     let before = errors.len();
-    errors.extend(values().filter_map(|(name, value)| Some(invalid(path.child(name), &value, problem(value)?))));
-    (errors.len() == before).then_some(if in_millis { -3 } else { 0 })
+    errors.extend(problems);
+    errors.len() == before
+}
+
+fn milli_problem(value: &Quantity) -> Option<&'static str> {
+    let fits = Quantity::from_millis(value.milli_value(), DECIMAL) == *value;
+    (!fits).then_some("value cannot be represented as a milli value")
+}
+
+fn whole_problem(value: &Quantity) -> Option<&'static str> {
+    if value.sign() < 0 {
+        return Some("must be greater than or equal to 0");
+    }
+    (*value > Quantity::from_i64(i64::MAX, DECIMAL)).then_some("must not be larger than 9223372036854775807")
 }
 
 /// Requires each of `candidates` to be a whole number of steps above `min`, in units of 10^`scale`.
-fn validate_step(
+fn validate_multiples(
     step: &Quantity,
     min: &Quantity,
     candidates: [Option<Quantity>; 2],
     scale: i32,
-    capacity_value: &Quantity,
     path: &Path,
     errors: &mut Errors,
 ) {
-    let next = *min + *step;
-    if next > *capacity_value {
-        let detail = format!("one step {next} is larger than capacity value: {capacity_value}");
-        errors.push(invalid(*path, step, &detail));
-    }
-
     let units = |value: &Quantity| i128::from(value.scaled_value(scale));
     for candidate in candidates.iter().flatten() {
         // Units are rounded away from zero, so the step has at least one.

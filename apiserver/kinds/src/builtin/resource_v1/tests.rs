@@ -111,18 +111,16 @@ fn skipped_node_operations_are_validated_in_slices_and_allocations() {
         spec["skipNodeOperations"] = skipped.clone();
         check(SLICE, 37, Gate::DRAOptionalNodeOperations, spec, expected);
 
-        let old = json!({"spec": {"devices": {"requests": [{"name": "r"}]}}});
+        let old =
+            json!({"metadata": {"name": "a", "namespace": "n"}, "spec": {"devices": {"requests": [{"name": "r"}]}}});
         let result =
             json!({"request": "r", "driver": "d.io", "pool": "p", "device": "d", "skipNodeOperations": skipped});
         let mut new = old.clone();
         new["status"] = json!({"allocation": {"devices": {"results": [result]}}});
 
         let features = features(37, Gate::DRAOptionalNodeOperations, true);
-        let errors = CLAIM.hooks.validate_update.unwrap()(
-            &new,
-            &old,
-            &Context { subresource: "status", features, ..Context::default() },
-        );
+        let context = Context { subresource: "status", features, ..Context::default() };
+        let errors = kind(CLAIM, features).validate_update(&new, &old, &context);
         assert_errors(&errors.iter().map(FieldError::full_message).collect::<Vec<_>>(), expected, &new);
     }
 }

@@ -3,7 +3,7 @@
 //! | key | meaning |
 //! |---|---|
 //! | `kind`, `subresource`, `release` | the target; the release is 1.36 by default |
-//! | `disabled` | a feature gate to turn off |
+//! | `enabled`, `disabled` | a feature gate to turn on or off |
 //! | `stored` | the object to update, which need not be valid |
 //! | `write` | the new object, or a merge patch for `stored` |
 //! | `errors`, `warnings` | a part of each message, in order |
@@ -31,8 +31,10 @@ fn run(case: &Value) -> Result<(), String> {
         .as_i64()
         .map_or(Release::BASELINE, |minor| Release::new(minor as u8));
     let mut features = Features::defaults(release);
-    if let Some(gate) = case["disabled"].as_str() {
-        features = features.with(gate.parse().unwrap(), false);
+    for (key, is_on) in [("enabled", true), ("disabled", false)] {
+        if let Some(gate) = case[key].as_str() {
+            features = features.with(gate.parse().unwrap(), is_on);
+        }
     }
 
     let subresource = case["subresource"].as_str().unwrap_or_default();

@@ -10,6 +10,23 @@ a mapped pod CIDR counts as IPv4:
   kind: v1 Node
   write: {spec: {podCIDRs: [10.1.0.0/16, '::ffff:10.2.0.0/112']}}
   errors: [IPv4-mapped, one CIDR for each IP family]
+the owners of a node's preemption policy are label keys:
+  kind: v1 Node
+  release: 37
+  enabled: InPlacePodVerticalScalingSchedulerPreemption
+  stored: &preempting {spec: {podPreemptionPolicy: {disableResizePreemption: [a]}}}
+  write: {spec: {podPreemptionPolicy: {disableResizePreemption: [b, 'b c']}}}
+  errors: ['disableResizePreemption[1]: Invalid value']
+a node keeps its preemption policy without the gate:
+  kind: v1 Node
+  release: 37
+  stored: *preempting
+a node's preemption policy changes only with the gate:
+  kind: v1 Node
+  release: 37
+  stored: *preempting
+  write: {spec: {podPreemptionPolicy: {disableResizePreemption: [b]}}}
+  errors: ['spec.podPreemptionPolicy: Forbidden']
 a quota may count up to the largest integer:
   kind: v1 ResourceQuota
   write: {spec: {hard: {pods: '9223372036854775807', secrets: 10E}}}
@@ -343,8 +360,41 @@ a beta tag's error replaces the hand-written one and follows the others:
   kind: storage.k8s.io/v1 StorageClass
   release: 37
   stored: &class37 {provisioner: a}
-  write: {provisioner: 'a b', allowedTopologies: [{}, {}]}
-  errors: ['provisioner: Invalid value: "a b": name part', 'allowedTopologies[1]', 'provisioner: Invalid value: null: field is immutable']
+  write: {provisioner: 'a b', allowedTopologies: [{}]}
+  errors: ['provisioner: Invalid value: "a b": name part', 'allowedTopologies[0]', 'provisioner: Invalid value: null: field is immutable']
+a resource that a claim maps to the node's has a quantity:
+  kind: v1 Pod
+  subresource: status
+  release: 37
+  enabled: DRANodeAllocatableResources
+  stored: {spec: {containers: [{name: c, image: i}], resourceClaims: [{name: c, resourceClaimName: claim}]}}
+  write: {status: {nodeAllocatableResourceClaimStatuses: [{resourceClaimName: claim, containers: [c], mapping: [{name: cpu}]}]}}
+  errors: ['mapping[0].quantity: Required value']
+the health of a Pod's volume has a known status:
+  kind: v1 Pod
+  subresource: status
+  release: 37
+  enabled: CSIVolumeHealth
+  stored: {spec: {containers: [{name: c, image: i}], volumes: [{name: v, emptyDir: {}}]}}
+  write: {status: {volumeHealth: [{name: v, healthConditions: [{status: Fine, reason: R}]}]}}
+  errors: ['status: Unsupported value']
+a StatefulSet's changed claim templates are shown as Go's structs:
+  kind: apps/v1 StatefulSet
+  release: 37
+  stored:
+    spec:
+      serviceName: a
+      selector: {matchLabels: {a: b}}
+      template: {metadata: {labels: {a: b}}, spec: {containers: [{name: c, image: i}]}}
+  write: {spec: {serviceName: '', volumeClaimTemplates: [{metadata: {name: d}}]}}
+  errors: ['[{"name":"d","Spec":{"AccessModes":null,', 'spec.serviceName: Invalid value: "": field is immutable']
+a priority level has a type:
+  kind: flowcontrol.apiserver.k8s.io/v1 PriorityLevelConfiguration
+  release: 37
+  errors: ['spec.type: Required value']
+a priority level of 1.36 has a supported type:
+  kind: flowcontrol.apiserver.k8s.io/v1 PriorityLevelConfiguration
+  errors: ['spec.type: Unsupported value: ""']
 without the gate for beta tags the hand-written error stays:
   kind: storage.k8s.io/v1 StorageClass
   release: 37

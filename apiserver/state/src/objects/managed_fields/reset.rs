@@ -13,8 +13,11 @@ const STATUS: &[&str] = &["status"];
 const METADATA: &[&str] = &["metadata"];
 const LABELS: &[&str] = &["metadata", "labels"];
 
-/// Resources that reset something other than just `spec` or `status`: group, plural, subresource, reset fields.
-const EXCEPTIONS: &[(&str, &str, &str, Paths)] = &[
+/// A group, a plural and a subresource, and the fields that they reset.
+type Exception = (&'static str, &'static str, &'static str, Paths);
+
+/// Resources that reset something other than just `spec` or `status`.
+const EXCEPTIONS: &[Exception] = &[
     ("", "namespaces", "finalize", &[STATUS]),
     ("", "pods", "status", &[SPEC, &["metadata", "deletionTimestamp"], &["metadata", "ownerReferences"]]),
     ("admissionregistration.k8s.io", "validatingadmissionpolicies", "status", &[SPEC, METADATA]),
@@ -23,6 +26,7 @@ const EXCEPTIONS: &[(&str, &str, &str, Paths)] = &[
     ("certificates.k8s.io", "certificatesigningrequests", "", &[SPEC, STATUS]),
     ("certificates.k8s.io", "certificatesigningrequests", "approval", &[SPEC, &["status", "certificate"]]),
     ("certificates.k8s.io", "certificatesigningrequests", "status", &[SPEC, &["status", "conditions"]]),
+    ("certificates.k8s.io", "podcertificaterequests", "status", &[SPEC, METADATA]),
     ("flowcontrol.apiserver.k8s.io", "flowschemas", "status", &[SPEC, METADATA]),
     ("flowcontrol.apiserver.k8s.io", "prioritylevelconfigurations", "status", &[SPEC, METADATA]),
     ("internal.apiserver.k8s.io", "storageversions", "status", &[SPEC, METADATA]),
@@ -40,23 +44,32 @@ const EXCEPTIONS: &[(&str, &str, &str, Paths)] = &[
     ("storagemigration.k8s.io", "storageversionmigrations", "status", &[SPEC, METADATA]),
 ];
 
-/// The exceptions that take precedence before [`Change::STATUS_RESETS_METADATA`].
-const EARLIER_EXCEPTIONS: &[(&str, &str, &str, Paths)] = &[
-    ("apiextensions.k8s.io", "customresourcedefinitions", "status", &[SPEC, METADATA]),
-    ("networking.k8s.io", "servicecidrs", "", &[]),
-    ("networking.k8s.io", "servicecidrs", "status", &[]),
+/// The exceptions that take precedence in the releases before a change.
+const EARLIER_EXCEPTIONS: &[(Change, &[Exception])] = &[
+    (
+        Change::STATUS_RESETS_METADATA,
+        &[
+            ("apiextensions.k8s.io", "customresourcedefinitions", "status", &[SPEC, METADATA]),
+            ("networking.k8s.io", "servicecidrs", "", &[]),
+            ("networking.k8s.io", "servicecidrs", "status", &[]),
+        ],
+    ),
+    (
+        Change::POD_CERTIFICATE_STATUS_RESETS_METADATA,
+        &[("certificates.k8s.io", "podcertificaterequests", "status", &[SPEC])],
+    ),
 ];
 
 /// Returns the reset fields: usually `status` for the main resource, and `spec` for `/status`.
 pub fn reset_fields(kind: &Kind, subresource: &str, features: Features) -> ResetFields<'static> {
     let descriptor = &kind.descriptor;
-    let resets_metadata = features.has(Change::STATUS_RESETS_METADATA);
-    if kind.is_unstructured() && subresource == "status" && resets_metadata {
+    if kind.is_unstructured() && subresource == "status" && features.has(Change::STATUS_RESETS_METADATA) {
         return ResetFields::Fields(&[SPEC, METADATA]);
     }
 
-    let earlier: &[_] = if resets_metadata { &[] } else { EARLIER_EXCEPTIONS };
-    let exception = earlier.iter().chain(EXCEPTIONS).find(|(group, plural, sub, _)| {
+    let pending = EARLIER_EXCEPTIONS.iter().filter(|(change, _)| !features.has(*change));
+    let earlier = pending.flat_map(|(_, exceptions)| *exceptions);
+    let exception = earlier.chain(EXCEPTIONS).find(|(group, plural, sub, _)| {
         *group == descriptor.group && *plural == descriptor.plural && *sub == subresource
     });
     match (exception, subresource) {

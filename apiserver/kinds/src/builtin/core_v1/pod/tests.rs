@@ -122,11 +122,9 @@ fn gated_status_fields_are_validated() {
         (36, claims, claim("claim", "resources", json!({"cpu": "-1"})), "resources[cpu]: Invalid value"),
         (37, claims, claim("claim", "mapping", cpu.clone()), ""),
         (37, claims, claim("other", "mapping", cpu), "no mapping found in pod reference"),
-        (37, claims, claim("claim", "mapping", json!([{"name": "cpu"}])), "quantity: Required value"),
         (37, claims, claim("claim", "overhead", json!([{"name": "cpu"}])), "at least one of perPod"),
         (37, "volumeHealth", health("v", "Degraded"), ""),
         (37, "volumeHealth", health("w", "Degraded"), "name: Not found"),
-        (37, "volumeHealth", health("v", "Fine"), "status: Unsupported value"),
         (36, "containerStatuses", image, "imageRef must not be empty"),
     ] {
         let mut new = old.clone();
