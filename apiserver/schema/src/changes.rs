@@ -81,6 +81,8 @@ impl Change {
     pub const NAMED_AUTHORIZER_REASONS: Self = Self(Release::new(37));
     /// The proxy of a Service follows its EndpointSlices instead of its Endpoints.
     pub const SERVICE_PROXY_USES_SLICES: Self = Self(Release::new(37));
+    /// The deletion of a Service leaves its Endpoints to the controller manager.
+    pub const ENDPOINTS_OUTLIVE_SERVICE: Self = Self(Release::new(37));
     /// An update of a Pod's status that omits the statuses of its claims keeps them.
     pub const KEPT_CLAIM_STATUSES: Self = Self(Release::new(37));
     /// A container's status may report the health of the devices behind an extended resource.
@@ -93,8 +95,8 @@ impl Change {
     pub const SINGLE_JOB_VALIDATION: Self = Self(Release::new(37));
     /// A TokenRequest may name a webhook configuration, with attestations. Without its gate, it gets an error for that.
     pub const WEBHOOK_TOKEN_REQUESTS: Self = Self(Release::new(37));
-    /// A write to the status of a PodCertificateRequest owns no metadata.
-    pub const POD_CERTIFICATE_STATUS_RESETS_METADATA: Self = Self(Release::new(37));
+    /// A write to the status of a PodCertificateRequest owns no metadata, and one to a PodGroup no status.
+    pub const MORE_RESET_FIELDS: Self = Self(Release::new(37));
     /// An empty `type` in a priority level is reported as required, and no longer as unsupported.
     pub const REQUIRED_PRIORITY_LEVEL_TYPES: Self = Self(Release::new(37));
     /// NamespaceLifecycle admits updates in a namespace that no longer exists.

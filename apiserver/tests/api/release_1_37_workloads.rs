@@ -133,8 +133,9 @@ async fn the_job_controller_may_scale_a_workload() {
 }
 
 #[tokio::test]
-async fn the_update_of_a_pod_group_needs_a_resource_version() {
-    let group = json!({"metadata": {"name": "g"}, "spec": {"schedulingPolicy": {"basic": {}}}});
+async fn a_write_of_a_pod_group_owns_no_status_and_needs_a_resource_version() {
+    let status = json!({"conditions": [{"type": "A"}]});
+    let group = json!({"metadata": {"name": "g"}, "spec": {"schedulingPolicy": {"basic": {}}}, "status": status});
     for (release, version, code) in [(V1_36, "v1alpha2", 200), (V1_37, "v1beta1", 422)] {
         let server = Server::with_config(Config {
             feature_gates: vec!["GenericWorkload=true".to_owned()],
@@ -144,6 +145,7 @@ async fn the_update_of_a_pod_group_needs_a_resource_version() {
         .await;
         let groups = format!("/apis/scheduling.k8s.io/{version}/namespaces/default/podgroups");
         let mut created = server.post(&groups, &group).await.is(201).json();
+        assert_eq!(created["metadata"]["managedFields"].to_string().contains("f:status"), release == V1_36);
         created["metadata"]["resourceVersion"] = "".into();
         server.put(&format!("{groups}/g"), &created).await.is(code);
     }

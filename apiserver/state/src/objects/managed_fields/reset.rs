@@ -37,7 +37,6 @@ const EXCEPTIONS: &[Exception] = &[
     ("resource.k8s.io", "resourceclaims", "status", &[SPEC, METADATA]),
     ("resource.k8s.io", "resourcepoolstatusrequests", "status", &[SPEC, METADATA]),
     ("scheduling.k8s.io", "compositepodgroups", "status", &[SPEC, METADATA]),
-    ("scheduling.k8s.io", "podgroups", "", &[]),
     ("scheduling.k8s.io", "podgroups", "status", &[SPEC, METADATA]),
     ("storage.k8s.io", "csinodes", "status", &[SPEC, METADATA]),
     ("storage.k8s.io", "volumeattachments", "status", &[SPEC, METADATA]),
@@ -55,8 +54,11 @@ const EARLIER_EXCEPTIONS: &[(Change, &[Exception])] = &[
         ],
     ),
     (
-        Change::POD_CERTIFICATE_STATUS_RESETS_METADATA,
-        &[("certificates.k8s.io", "podcertificaterequests", "status", &[SPEC])],
+        Change::MORE_RESET_FIELDS,
+        &[
+            ("certificates.k8s.io", "podcertificaterequests", "status", &[SPEC]),
+            ("scheduling.k8s.io", "podgroups", "", &[]),
+        ],
     ),
 ];
 
