@@ -20,6 +20,7 @@ use kuorum_kinds::field::FieldError;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::Service;
+use kuorum_schema::changes::Change;
 
 /// Fills in the cluster IPs and node ports of a Service that replaces `old`, and returns the Service without
 /// them. Does nothing for other kinds.
@@ -101,6 +102,7 @@ pub async fn release_and_delete(
         return transaction.commit(request).await;
     }
 
+    let deletion = deletion.and(delete_endpoints(request, old));
     loop {
         let mut attempt = transaction.clone();
         claim(request, None, Some(old), &mut attempt).await?;
@@ -110,6 +112,17 @@ pub async fn release_and_delete(
             outcome => return outcome,
         }
         fence(request.app, request.deadline).await?;
+    }
+}
+
+/// Before 1.37, the Endpoints of a Service are deleted with it, without admission. Upstream: `afterDelete`.
+fn delete_endpoints(request: &ResourceRequest<'_>, service: &Value) -> Txn {
+    let metadata = object_meta(service);
+    match request.app.resource_named("", "v1", "endpoints") {
+        Ok((_, endpoints)) if !request.app.features().has(Change::ENDPOINTS_OUTLIVE_SERVICE) => {
+            Txn::new().delete(endpoints.key(metadata.namespace(), metadata.name()))
+        }
+        _ => Txn::new(),
     }
 }
 

@@ -13,6 +13,24 @@ fn service(name: &str, kind: &str) -> Value {
 }
 
 #[tokio::test]
+async fn a_service_takes_its_endpoints_with_it_before_1_37() {
+    let endpoints = "/api/v1/namespaces/default/endpoints";
+    for (minor, code) in [(36, 404), (37, 200)] {
+        let server = Server::with_config(emulating(Release::new(minor))).await;
+        for name in ["a", "bare"] {
+            server.post(SERVICES, &service(name, "ClusterIP")).await.is(201);
+        }
+        server.post(endpoints, &json!({"metadata": {"name": "a"}})).await.is(201);
+
+        server.delete(&format!("{SERVICES}/bare")).await.is(200);
+        server.delete(&format!("{SERVICES}/a?dryRun=All")).await.is(200);
+        server.get(&format!("{endpoints}/a")).await.is(200);
+        server.delete(&format!("{SERVICES}/a")).await.is(200);
+        server.get(&format!("{endpoints}/a")).await.is(code);
+    }
+}
+
+#[tokio::test]
 async fn second_ip_family_can_be_added_on_restart() {
     let with_ranges = |ranges: &str| Config {
         service_cluster_ip_range: ranges.split(',').map(str::to_owned).collect(),
