@@ -95,6 +95,7 @@ check: setup-build setup-check ## Check formatting, dependency rules, lints and 
 	deploy/scripts/deny
 	deploy/scripts/lint-scripts
 	python3 -B tests/test_weekly.py
+	python3 -B tests/test_peer_release.py
 	python3 -B tests/support/test_testbed.py
 	cargo clippy --release --workspace --all-targets --features kuorum-tests/e2e,kuorum-fuzz/targets -- -D warnings
 	RUSTDOCFLAGS="-D warnings" cargo doc --release --workspace --no-deps --document-private-items
@@ -126,14 +127,19 @@ oracle: setup-build setup-short-tests ## Replay the recorded responses; ONLY=kin
 oracle-update: setup-build setup-short-tests ## Remove steps that now match from tests/oracle/differs.txt; adds none
 	KUORUM_ORACLE=update deploy/scripts/test --test e2e oracle:: -- --nocapture
 
+ifdef PEER_RELEASE
+REFERENCE = $(KUORUM_TOOLS)/peer-$(PEER_RELEASE)/kube-apiserver
+ETCD = $(KUORUM_TOOLS)/peer-$(PEER_RELEASE)/etcd
+else
 REFERENCE = $(KUORUM_TOOLS)/kubernetes/bin/kube-apiserver
 ETCD = $(KUORUM_TOOLS)/debian-etcd/usr/bin/etcd
+endif
 PROMTOOL = $(firstword $(wildcard $(KUORUM_TOOLS)/debian-prom*/usr/bin/promtool) promtool)
 DIFFERENTIAL = python3 -B -m tests.differential --etcd $(ETCD) $(REFERENCE) $(BIN)
 COVERAGE := $(CARGO_TARGET_DIR)/coverage
 
 .PHONY: differential
-differential: build setup-differential ## Compare with REFERENCE, a kube-apiserver or its URL, on generated requests; tests/differential/README.md
+differential: build setup-differential ## Compare with PEER_RELEASE, or a REFERENCE server, on generated requests; tests/differential/README.md
 	$(DIFFERENTIAL) $(ARGS)
 
 .PHONY: differential-settings

@@ -1,15 +1,19 @@
 """The peer of the comparisons: kube-apiserver on three members of etcd, with the settings of `servers.Cluster`.
 
-PEER_APISERVER and PEER_ETCD name the two programs.
+PEER_APISERVER and PEER_ETCD name the two programs, unless PEER_RELEASE names a release to download.
 """
 
 import os
 
+from peer_release import install_or_exit
 from servers import KUORUM, OwnServer, Profile, plain
 from testbed import UpstreamStack
 
-APISERVER = os.environ.get("PEER_APISERVER", "kube-apiserver")
-ETCD = os.environ.get("PEER_ETCD", "etcd")
+if RELEASE := os.environ.get("PEER_RELEASE"):
+    APISERVER, ETCD = (str(install_or_exit(RELEASE) / name) for name in ("kube-apiserver", "etcd"))
+else:
+    APISERVER = os.environ.get("PEER_APISERVER", "kube-apiserver")
+    ETCD = os.environ.get("PEER_ETCD", "etcd")
 
 
 class Peer(OwnServer):
