@@ -8,6 +8,7 @@ use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_m
 use kuorum_cache::watch::{ChunkLimits, JsonLines, Scope, WatchStart, Watcher};
 use kuorum_cache::{Namespaces, Resource, ResourceSpec, Store, Txn, value};
 use kuorum_cache_testing::InMemory;
+use kuorum_schema::selector::shard::{self, HashRange, Shard, ShardKey, ShardSelector};
 use tokio::runtime::Runtime;
 use tokio::time::Instant;
 
@@ -43,7 +44,7 @@ impl Fixture {
     }
 
     fn put(&self, name: &str) {
-        let head = format!("{{\"kind\":\"ConfigMap\",\"metadata\":{{\"name\":\"{name}\",");
+        let head = format!("{{\"kind\":\"ConfigMap\",\"metadata\":{{\"name\":\"{name}\",\"uid\":\"{name}\",");
         let json = format!("{head}\"namespace\":\"bench\"}},\"data\":{{\"v\":\"{}\"}}}}", "x".repeat(1024));
         let txn = Txn::new().put(self.resource.key("bench", name), value::pack(json.as_bytes(), head.len() as u32));
         self.runtime
@@ -92,6 +93,19 @@ fn drain(watchers: &mut [Watcher]) -> usize {
     bytes
 }
 
+/// Returns one of `count` equal shards by UID.
+fn shard(index: u128, count: u128) -> Scope {
+    let start = |index: u128| (index << 64) / count;
+    let ranges = vec![HashRange {
+        first: start(index) as u64,
+        last: (start(index + 1) - 1) as u64,
+    }];
+    Scope {
+        shard: Some(Shard::new(&ShardSelector { key: ShardKey::Uid, ranges })),
+        ..Scope::default()
+    }
+}
+
 fn dispatch(c: &mut Criterion) {
     let mut group = c.benchmark_group("watch: one event");
     for watchers in [1, 100, 1_000] {
@@ -129,6 +143,28 @@ fn dispatch(c: &mut Criterion) {
             b.iter(|| fixture.put("o000001"))
         });
         drop(idle);
+    }
+
+    for count in [1, 16, 1_024] {
+        let fixture = Fixture::new(10);
+        let start = WatchStart::After(fixture.store.revision());
+        let mut shards: Vec<Watcher> = (0..count)
+            .map(|index| {
+                let watch = fixture
+                    .resource
+                    .watch(start, shard(index, count), None, Instant::now() + TIMEOUT);
+                fixture.runtime.block_on(watch).expect("a watch from now on")
+            })
+            .collect();
+
+        // Only this watcher is woken.
+        let own = ((u128::from(shard::hash("o000001")) * count) >> 64) as usize;
+        group.bench_with_input(BenchmarkId::new("shards", count), &count, |b, _| {
+            b.iter(|| {
+                fixture.put("o000001");
+                assert!(drain(&mut shards[own..=own]) > 0);
+            })
+        });
     }
     group.finish();
 }

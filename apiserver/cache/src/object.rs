@@ -23,6 +23,7 @@ use parking_lot::Mutex;
 
 use kuorum_schema::codec::DecodeError;
 use kuorum_schema::codec::stored::{self, Document};
+use kuorum_schema::selector::shard::{self, Shard, ShardKey};
 use kuorum_schema::{Schema, Value, bug, selector};
 
 use crate::transform::KeyTag;
@@ -46,6 +47,8 @@ pub struct Object {
     text: Box<str>,
     labels_start: u32,
     label_summary: LabelSummary,
+    /// For shard selectors, which must not parse the JSON.
+    uid_hash: u64,
     /// Where the value of each of the resource's fields begins in `text`.
     field_starts: Box<[u32]>,
     /// Length of the namespace in the key; 0 for cluster-scoped objects.
@@ -81,7 +84,7 @@ impl Object {
         let json = str::from_utf8(json).map_err(|_| ValueError::Encoding)?;
         let (head, tail) = json.split_at_checked(offset as usize).ok_or(ValueError::Encoding)?;
         let (document, json_len) = json_line(head, revision, tail);
-        let SelectableAttributes { deleting, owners, labels, fields: values } =
+        let SelectableAttributes { uid_hash, deleting, owners, labels, fields: values } =
             SelectableAttributes::read(&document, fields);
 
         let values_len: usize = values.iter().map(String::len).sum();
@@ -100,6 +103,7 @@ impl Object {
             text: text.into(),
             labels_start: key.len() as u32,
             label_summary: Labels(&labels).iter().collect(),
+            uid_hash,
             field_starts: field_starts.into(),
             namespace_len: key.find('/').unwrap_or(0) as u16,
             deleting,
@@ -286,6 +290,19 @@ impl Object {
     #[inline]
     pub fn label_summary(&self) -> LabelSummary {
         self.label_summary
+    }
+
+    #[inline]
+    pub fn is_in(&self, shard: &Shard) -> bool {
+        shard.contains(self.shard_hash(shard.key()))
+    }
+
+    #[inline]
+    pub(crate) fn shard_hash(&self, key: ShardKey) -> u64 {
+        match key {
+            ShardKey::Uid => self.uid_hash,
+            ShardKey::Namespace => shard::hash(self.namespace()),
+        }
     }
 
     /// The value of the resource's `index`-th field; empty where unset.

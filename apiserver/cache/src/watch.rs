@@ -1,6 +1,6 @@
 //! Watch fan-out for a resource: a ring of shared events, buckets of watchers, and a cursor per watcher.
 //!
-//! An event is added only to the buckets that it may match (by object, field, label, namespace, or all), so its cost
+//! An event is added only to the buckets that it may match (by object, field, shard, label, namespace, or all), so its cost
 //! depends on the matching watchers. A watcher that falls behind the ring catches up from the store, and never delays
 //! others.
 //!
@@ -15,6 +15,8 @@ mod hub;
 mod index;
 mod recent;
 mod selection;
+mod shards;
+mod sizes;
 mod watcher;
 
 pub(crate) use bucket::BucketKey;
@@ -25,6 +27,7 @@ pub(crate) use hub::Hub;
 pub(crate) use recent::RecentEvents;
 pub(crate) use selection::Selection;
 pub use selection::{Filter, Scope};
+pub use sizes::{EventSizes, SizeClass};
 pub(crate) use watcher::{Batches, Initial};
 pub use watcher::{Chunk, Format, JsonLines, Watcher};
 

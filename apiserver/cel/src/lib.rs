@@ -38,6 +38,7 @@ pub mod device_selector;
 pub mod identity;
 mod program;
 mod rule;
+pub mod shard_selector;
 
 pub use activation::Activation;
 pub use budget::Budget;

@@ -150,8 +150,8 @@ mod tests {
             ("Teleport=true", "Teleport is unknown"),
             ("HPAGeneration=true", "HPAGeneration does not exist in Kubernetes 1.36"),
             ("CRDValidationRatcheting=false", "CRDValidationRatcheting is locked to true in Kubernetes 1.36"),
-            ("ShardedListAndWatch=true", "ShardedListAndWatch is always false in kuorum"),
-            ("AllAlpha=true", "ShardedListAndWatch is always false in kuorum"),
+            ("NativeHistograms=true", "NativeHistograms is always false in kuorum"),
+            ("AllAlpha=true", "NativeHistograms is always false in kuorum"),
             ("AtomicFIFO=false", "AtomicFIFO has no effect"),
             ("ClusterTrustBundleProjection=true", "Projection is false, because it requires ClusterTrustBundle"),
         ] {

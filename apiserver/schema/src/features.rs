@@ -335,7 +335,7 @@ mod tests {
         let changed = defaults.with(Gate::HPAScaleToZero, true);
         assert_eq!(format!("{changed:?}"), "1.36 HPAScaleToZero=true");
         assert_eq!(changed.with(Gate::HPAScaleToZero, false), defaults);
-        for gate in [Gate::HPAGeneration, Gate::ShardedListAndWatch, Gate::NodeSwap] {
+        for gate in [Gate::HPAGeneration, Gate::NativeHistograms, Gate::NodeSwap] {
             assert_eq!(defaults.with(gate, !defaults.enabled(gate)), defaults, "{gate}");
         }
     }

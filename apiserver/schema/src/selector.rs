@@ -1,7 +1,8 @@
-//! Label and field selectors.
+//! Label, field and shard selectors.
 
 pub mod field;
 pub mod label;
+pub mod shard;
 
 pub use field::{FieldSelector, FieldSelectorError};
 pub use label::{Labels, Operator, Requirement, Selector, SelectorError};

@@ -70,7 +70,6 @@ struct Series {
 
 impl<N: Stage<Arc<ReceivedRequest>, Response>> Stage<Arc<ReceivedRequest>, Response> for RequestMetrics<N> {
     async fn run(&self, request: &Arc<ReceivedRequest>, payload: Payload) -> Response {
-        let started = Instant::now();
         let mut response = self.next.run(request, payload).await;
         let info = request.info();
         let served = request.app.kinds.load();
@@ -89,7 +88,7 @@ impl<N: Stage<Arc<ReceivedRequest>, Response>> Stage<Arc<ReceivedRequest>, Respo
             info,
             kind,
             code: response.status(),
-            started,
+            started: request.arrived,
             excluded: request.excluded_time.total(),
             terminated: request.is_terminated(),
         };

@@ -1,4 +1,4 @@
-//! Selects the objects of a list, watch or deletecollection by namespace, name, and label and field selectors.
+//! Selects the objects of a list, watch or deletecollection by namespace, name, and label, field and shard selectors.
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, HashSet};
@@ -15,6 +15,8 @@ use kuorum_cache::{LabelSummary, Object, Resource};
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;
+use kuorum_schema::features::Gate;
+use kuorum_schema::selector::shard::{Shard, ShardSelector};
 use kuorum_schema::selector::{FieldSelector, Selector};
 
 /// A few required labels already reject nearly all other objects.
@@ -26,6 +28,8 @@ pub struct Selection {
     pub scope: Scope,
     /// The remaining conditions, if any.
     pub filter: Option<Filter>,
+    /// The selector of the scope's shard.
+    pub shard_selector: Option<ShardSelector>,
     /// Whether there are no selectors, in which case a page can report `remainingItemCount`.
     pub everything: bool,
     /// Whether the filter reads fields or labels that the storage version may lack.
@@ -50,7 +54,11 @@ impl Selection {
             return Err(ApiError::bad_request("fieldSelector metadata.name doesn't match requested name"));
         }
 
-        let mut scope = Scope::default();
+        let shard_selector = parse_shard_selector(request, &options.shard_selector)?;
+        let mut scope = Scope {
+            shard: shard_selector.as_ref().map(Shard::new),
+            ..Scope::default()
+        };
         if resource.spec().namespaced && !request.info.namespace.is_empty() {
             scope.namespace = Some(request.info.namespace.to_owned());
         }
@@ -59,7 +67,7 @@ impl Selection {
         }
 
         let conditions = index_fields(&mut scope, request.kind, resource, &fields);
-        let everything = labels.is_everything() && fields.is_everything();
+        let everything = labels.is_everything() && fields.is_everything() && shard_selector.is_none();
 
         // A conversion webhook may change labels, and the cache's indexes know only the stored ones.
         let reads_served_labels = !labels.is_everything() && request.kind.conversion_webhook().is_some();
@@ -86,6 +94,7 @@ impl Selection {
         Ok(Selection {
             scope,
             filter,
+            shard_selector,
             everything,
             reads_served_fields,
             required_labels,
@@ -94,7 +103,7 @@ impl Selection {
 
     /// Whether it selects by nothing but namespace and name.
     pub fn is_key_range(&self) -> bool {
-        self.filter.is_none() && self.scope.field.is_none()
+        self.filter.is_none() && self.scope.is_key_range()
     }
 
     /// Returns `None` if the kind has no conversion webhook.
@@ -115,6 +124,13 @@ impl Selection {
             && self.scope.matches(object)
             && self.filter.as_ref().is_none_or(|filter| (filter.accepts)(object))
     }
+}
+
+/// Without its gate, the selector is ignored. A client sees that a list has no `shardInfo`, and selects by itself.
+fn parse_shard_selector(request: &ResourceRequest<'_>, text: &str) -> Result<Option<ShardSelector>, ApiError> {
+    let is_in_force = !text.is_empty() && request.app.features().enabled(Gate::ShardedListAndWatch);
+    let selector = is_in_force.then(|| kuorum_cel::shard_selector::parse(text)).transpose();
+    selector.map_err(|problem| ApiError::bad_request(format!("invalid shard selector: {problem}")))
 }
 
 /// The part of a selection that no index can evaluate.

@@ -5,6 +5,7 @@ mod converting;
 mod encoder;
 mod error;
 mod gzip;
+mod metrics;
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -31,6 +32,7 @@ use kuorum_cache::watch::{Chunk, WatchError, WatchStart, Watcher};
 use rand::RngExt;
 use tokio::time::{Instant, Sleep, sleep_until};
 
+use self::metrics::WatchMetrics;
 use super::selection::Selection;
 use bookmarks::BookmarkTimer;
 use converting::ConvertingWatch;
@@ -116,13 +118,15 @@ fn event_response(
         ..SendLimits::until(end + GRACE_AFTER_TIMEOUT)
     };
 
+    let is_streamed_list = options.allow_watch_bookmarks && options.send_initial_events == Some(true);
     let events = EventStream {
         store: request.app.store.clone(),
         watcher,
         transfer,
         converting,
         encoder: EventEncoder::new(renderer),
-        initial_bookmark: options.allow_watch_bookmarks && options.send_initial_events == Some(true),
+        metrics: WatchMetrics::new(request, is_streamed_list),
+        initial_bookmark: is_streamed_list,
         bookmarks: options
             .allow_watch_bookmarks
             .then(|| BookmarkTimer::new(request.base.connection.address, end)),
@@ -262,6 +266,7 @@ struct EventStream {
     transfer: Option<Transfer>,
     converting: Option<ConvertingWatch>,
     encoder: EventEncoder,
+    metrics: WatchMetrics,
     /// Whether the bookmark that ends the initial events is still to be sent.
     initial_bookmark: bool,
     /// `None` unless the client allows bookmarks.
@@ -313,7 +318,9 @@ impl Stream for EventStream {
                 }
                 Poll::Ready(Err(WatchEnd::Failed(error))) => {
                     this.ended = true;
-                    return Poll::Ready(Some(this.encoder.error(&error)));
+                    let event = this.encoder.error(&error);
+                    this.metrics.record_event(&event);
+                    return Poll::Ready(Some(event));
                 }
                 Poll::Ready(Err(WatchEnd::Closed)) => {
                     this.ended = true;
@@ -349,7 +356,13 @@ impl EventStream {
         if self.bookmarks.is_none() || self.store.is_stale() {
             return None;
         }
-        Some(self.encoder.bookmark(revision, Bookmark::Progress))
+        Some(self.encode_bookmark(revision, Bookmark::Progress))
+    }
+
+    fn encode_bookmark(&mut self, revision: u64, bookmark: Bookmark) -> Bytes {
+        let event = self.encoder.bookmark(revision, bookmark);
+        self.metrics.record_event(&event);
+        event
     }
 
     /// Whether the watch must end despite pending events. For a lagging client the stream is never idle, so the timer
@@ -369,6 +382,7 @@ impl EventStream {
     fn with_bookmark(&mut self, chunk: Chunk) -> Option<Bytes> {
         if !chunk.bytes.is_empty() {
             self.encoder.record_event();
+            self.metrics.record_chunk(&chunk.sizes);
         }
 
         if self.initial_bookmark
@@ -376,7 +390,8 @@ impl EventStream {
         {
             self.initial_bookmark = false;
             let mut bytes = Vec::from(chunk.bytes);
-            bytes.extend_from_slice(&self.encoder.bookmark(revision, Bookmark::InitialEventsEnd));
+            bytes.extend_from_slice(&self.encode_bookmark(revision, Bookmark::InitialEventsEnd));
+            self.metrics.record_end_of_list();
             return Some(Bytes::from(bytes));
         }
 

@@ -48,6 +48,7 @@ use crate::workers::WorkerClaim;
 pub struct ReceivedRequest {
     pub app: Arc<App>,
     pub connection: Arc<ClientConnection>,
+    pub arrived: std::time::Instant,
     /// The request head, with credential headers removed.
     pub head: RequestHead,
     pub credentials: Credentials,
@@ -74,6 +75,7 @@ pub struct ReceivedRequest {
 impl ReceivedRequest {
     pub fn new(app: Arc<App>, connection: Arc<ClientConnection>, mut parts: Parts) -> Self {
         ReceivedRequest {
+            arrived: std::time::Instant::now(),
             credentials: Credentials::take(&mut parts.headers, app.authenticator.header_names()),
             id: audit_id(&parts.headers),
             head: RequestHead::parse(parts),

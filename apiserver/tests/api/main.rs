@@ -74,6 +74,7 @@ mod secrecy;
 mod selectors;
 mod services;
 mod serving;
+mod shards;
 mod shortage;
 mod slow_paths;
 mod stalled_clients;

@@ -80,7 +80,7 @@ async fn metrics_include_the_series_used_by_alerts() {
 
     // Keep a watch open during the scrape.
     let connection = kuorum_apiserver_access::auth::ClientConnection::internal();
-    let request = http::Request::get(format!("{TEMPLATES}?watch=1"));
+    let request = http::Request::get(format!("{TEMPLATES}?watch=1&allowWatchBookmarks=1"));
     let request = request
         .body(kuorum_apiserver_http::body::Payload::from(bytes::Bytes::new()))
         .unwrap();
@@ -118,6 +118,10 @@ async fn metrics_include_the_series_used_by_alerts() {
         ("apiserver_response_sizes_bucket", with_common_labels(r#"verb="LIST",scope="namespace",le="10000""#), 2.0),
         ("apiserver_longrunning_requests", with_common_labels(r#"verb="WATCH",scope="namespace""#), 1.0),
         ("apiserver_requested_deprecated_apis", r#"resource="componentstatuses",version="v1""#.to_owned(), 1.0),
+        // The template, and the bookmark that ends the initial events.
+        ("apiserver_watch_events_total", r#"version="v1",resource="podtemplates""#.to_owned(), 2.0),
+        ("apiserver_watch_events_sizes_bucket", r#"resource="podtemplates",le="2048""#.to_owned(), 2.0),
+        ("apiserver_watch_list_duration_seconds_count", r#"resource="podtemplates",scope="namespace""#.to_owned(), 1.0),
         ("apiserver_resource_objects", kind.to_owned(), 1.0),
         ("apiserver_storage_objects", r#"{resource="podtemplates"}"#.to_owned(), 1.0),
         ("apiserver_storage_objects", r#"{resource="clusterroles.rbac.authorization.k8s.io"}"#.to_owned(), {

@@ -101,15 +101,15 @@ async fn each_page_follows_its_gate() {
 
 #[tokio::test]
 async fn a_gate_that_is_not_built_shows_in_the_metrics_and_on_the_status_page() {
-    let feature_gates = ["ShardedListAndWatch=true", "GenericWorkload=true"].map(str::to_owned).into();
+    let feature_gates = ["NativeHistograms=true", "GenericWorkload=true"].map(str::to_owned).into();
     let server = Server::with_config(Config { feature_gates, ..Config::default() }).await;
     let metrics = text(server.get("/metrics").await.is(200));
     let series: Vec<_> = metrics
         .lines()
         .filter(|line| line.starts_with("kuorum_feature_gate_not_built"))
         .collect();
-    assert_eq!(series, [r#"kuorum_feature_gate_not_built{name="ShardedListAndWatch"} 1"#]);
-    assert!(text(server.get("/ui/state").await.is(200)).contains(r#""unbuiltGates":["ShardedListAndWatch"]"#));
+    assert_eq!(series, [r#"kuorum_feature_gate_not_built{name="NativeHistograms"} 1"#]);
+    assert!(text(server.get("/ui/state").await.is(200)).contains(r#""unbuiltGates":["NativeHistograms"]"#));
 }
 
 #[tokio::test]

@@ -85,9 +85,13 @@ impl Buckets {
 
 impl HistogramFn for Buckets {
     fn record(&self, value: f64) {
+        self.record_many(value, 1);
+    }
+
+    fn record_many(&self, value: f64, count: usize) {
         let bucket = self.bounds.iter().take_while(|bound| value > **bound).count();
-        self.counts[bucket].fetch_add(1, Ordering::Relaxed);
-        GaugeFn::increment(&self.sum, value);
+        self.counts[bucket].fetch_add(count as u64, Ordering::Relaxed);
+        GaugeFn::increment(&self.sum, value * count as f64);
     }
 }
 

@@ -33,12 +33,30 @@ LABEL_SELECTORS = [
     "rank<10",
 ]
 FIELD_SELECTORS = [f"metadata.name={MARKER}", "metadata.name!=a", f"metadata.namespace=={NAMESPACE}", ""]
+# The FNV-1a of NAMESPACE. The servers give an object different UIDs, so only all of those can be selected.
+NAMESPACE_HASH = 0x33428945BBD5F2FF
+HASHES = 1 << 64
+
+
+def shard_selector(rng: Random) -> str:
+    """Returns ranges that have the marker."""
+    middle = rng.randrange(1, HASHES)
+    field, ranges = rng.choice(
+        [
+            ("uid", [(middle, HASHES), (0, middle)]),
+            ("namespace", [(NAMESPACE_HASH, NAMESPACE_HASH + 1), (middle - 1, middle)]),
+        ]
+    )
+    terms = [f"shardRange(object.metadata.{field},'0x{start:016x}','0x{end:016x}')" for start, end in ranges]
+    return "||".join(terms)
 
 
 class History:
     def __init__(self, pair: Pair, rng: Random) -> None:
         self.pair, self.rng, self.sample = pair, rng, rng.choice(NAMESPACED)
         self.collection = self.sample.collection(NAMESPACE)
+        # Only a server with the gate ShardedListAndWatch reads the selector.
+        self.is_sharded = not pair.reference.get(f"{self.collection}?shardSelector=x").ok
         self.versions: dict[Server, list[int]] = {server: [] for server in pair.servers}
 
     def write(self, count: int) -> Generator[Exchange, None, bool]:
@@ -74,6 +92,8 @@ class History:
             "fieldSelector": ",".join(several(rng, [*FIELD_SELECTORS, *self.sample.field_selectors], 0, 2)),
             "includeObject": rng.choice(["", "None", "Object"]),
         }
+        if self.is_sharded and rng.random() < 0.2:
+            query["shardSelector"] = shard_selector(rng)
         query = {key: value for key, value in query.items() if value and rng.random() < 0.7}
         accept = rng.choice([JSON, JSON, TABLE, f"{JSON};as={metadata_kind};v=v1;g=meta.k8s.io"])
         # Other namespaces can have built-in objects that differ between the servers. And kube-apiserver misreads its

@@ -1,6 +1,7 @@
 """Lists after a sequence of writes: selectors, pages, past resource versions, and options that are not valid."""
 
 import base64
+import re
 from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import replace
@@ -11,12 +12,26 @@ from ..documents import Json, compact, dig
 from ..pair import Exchange, Pair
 from ..server import Response, Server
 from ..suite import Suite
-from ._history import NAMESPACE, History
+from ._history import NAMESPACE, History, shard_selector
 from ._samples import define_gizmos
 from ._scenario import some_fields
 
 LABEL_TOKENS = ["tier", "rank", "web", "1", "-", "a/b", "é", " in ", " notin ", "==", "!=", "(web)", *"=!,()<> "]
 FIELD_TOKENS = ["metadata.name", "metadata.name=", "metadata.namespace!=", "spec.x", "==", "\\,", *"ab=!,\\ "]
+SHARD_TOKENS = [
+    "",
+    " ",
+    "&&",
+    "name",
+    "1",
+    "0x",
+    "0xf",
+    "0xF",
+    "0x" + "8" * 16,
+    "0x" + "1" * 17,
+    "0x" + "1" * 18,
+    *",'().",
+]
 TOKEN_FIELDS = {"v": ["meta.k8s.io/v1"] * 5 + ["v2"], "rv": [-1, -1, -1, 0], "start": ["b", "/a0", "/", "a/", "../a"]}
 
 
@@ -32,6 +47,8 @@ class Lists(Suite):
                 return
             for _ in range(24):
                 options = valid_options(rng, history.past_version()) | odd_options(rng)
+                if history.is_sharded and rng.random() < 0.03:
+                    options["shardSelector"] = edited(rng, shard_selector(rng))
                 yield from self.pages(history, history.read(options, "PartialObjectMetadataList"))
 
     def pages(self, history: History, first: Request) -> Iterator[Exchange]:
@@ -54,6 +71,13 @@ def valid_options(rng: Random, past: str) -> dict[str, Json]:
     if options.get("resourceVersion") == past:
         options |= some_fields(rng, {"resourceVersionMatch": ["Exact", "NotOlderThan"]}, 0.7)
     return options
+
+
+def edited(rng: Random, selector: str) -> str:
+    """Replaces one token. The result selects by namespace, so that both servers have the same objects in it."""
+    tokens = re.findall(r"\w+|\|\||.", selector.replace("uid", "namespace"))
+    tokens[rng.randrange(len(tokens))] = rng.choice(SHARD_TOKENS)
+    return "".join(tokens)
 
 
 def odd_options(rng: Random) -> dict[str, Json]:

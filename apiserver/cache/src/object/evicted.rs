@@ -66,6 +66,7 @@ impl Object {
             text: key.into(),
             labels_start: key.len() as u32,
             label_summary: LabelSummary::default(),
+            uid_hash: 0,
             field_starts: Box::default(),
             namespace_len: key.find('/').unwrap_or(0) as u16,
             deleting: false,
@@ -85,9 +86,13 @@ impl Object {
         self.revision == 0
     }
 
-    /// Whether both versions are known to have the same labels and selectable fields.
+    /// Whether both versions are known to have the same labels, selectable fields and shards.
     pub(crate) fn is_selected_like(&self, other: &Object) -> bool {
-        !self.is_unknown() && !other.is_unknown() && self.text == other.text && self.field_starts == other.field_starts
+        !self.is_unknown()
+            && !other.is_unknown()
+            && self.uid_hash == other.uid_hash
+            && self.text == other.text
+            && self.field_starts == other.field_starts
     }
 
     /// Returns the length of the JSON if it is evicted, and otherwise 0.

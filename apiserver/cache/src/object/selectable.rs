@@ -7,6 +7,7 @@ use std::sync::Arc;
 use kuorum_schema::Value;
 use kuorum_schema::api::meta_v1::PartialObjectMetadata;
 use kuorum_schema::codec::stored;
+use kuorum_schema::selector::shard;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// A field that selectors may name, besides `metadata.name` and `metadata.namespace`.
@@ -43,6 +44,7 @@ fn push_label(text: &mut String, key: &str, value: &str) {
 /// The selectable attributes of an object.
 #[derive(Default)]
 pub struct SelectableAttributes {
+    pub uid_hash: u64,
     pub deleting: bool,
     /// A hash of the owner references, if there are any.
     pub owners: Option<NonZero<u64>>,
@@ -66,6 +68,7 @@ impl SelectableAttributes {
 
         let owners = metadata.owner_references();
         SelectableAttributes {
+            uid_hash: shard::hash(metadata.uid()),
             deleting: metadata.deletion_timestamp().is_some(),
             owners: (!owners.is_empty()).then(|| NonZero::<u64>::MIN | xxh3_64(owners.raw().to_string().as_bytes())),
             labels,

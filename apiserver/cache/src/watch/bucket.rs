@@ -12,6 +12,8 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::WatchError;
 use super::event::{ChunkLimits, Event, whole_revisions};
+use super::shards::ScopedShard;
+use super::sizes::EventSizes;
 use crate::object::Object;
 
 /// Identifies a bucket by the most selective index that applies to a watcher.
@@ -27,6 +29,8 @@ pub(crate) enum BucketKey {
         namespace: Option<Box<str>>,
         hash: u64,
     },
+    /// Boxed, because most watchers have another key.
+    Shard(Box<ScopedShard>),
 }
 
 /// A collision only gives a watcher an event that its filter rejects.
@@ -61,7 +65,8 @@ impl BucketKey {
             BucketKey::All => true,
             BucketKey::Namespace(namespace) => either(&|object| object.namespace() == &**namespace),
             BucketKey::Object(key) => either(&|object| object.key() == &**key),
-            BucketKey::Field(..) | BucketKey::Label { .. } if event.has_unknown_past() => true,
+            BucketKey::Field(..) | BucketKey::Label { .. } | BucketKey::Shard(_) if event.has_unknown_past() => true,
+            BucketKey::Shard(shard) => either(&|object| shard.contains(object)),
             BucketKey::Label { hash, .. } => either(&|object| label_hashes(object).any(|other| other == *hash)),
             BucketKey::Field(index, value) => either(&|object| object.field(*index) == &**value),
         }
@@ -138,6 +143,7 @@ pub(crate) struct SharedChunk {
     pub from: u64,
     pub to: u64,
     pub bytes: Bytes,
+    pub sizes: EventSizes,
     pub revision: u64,
 }
 

@@ -15,6 +15,7 @@ use super::bucket::{Bucket, BucketKey, BucketPoll, SharedChunk};
 use super::event::{Batch, ChunkLimits, Event, Inspects, Revisions};
 use super::hub::{Hub, Subscription};
 use super::recent::Missed;
+use super::sizes::EventSizes;
 
 /// From this many watchers in a bucket on, a pass that fills the ring for all of them is worth its cost.
 const SHARED_PASS_WATCHERS_MIN: usize = 8;
@@ -143,12 +144,12 @@ impl EventCursor {
     }
 
     /// Offers the encoding of the last [`Next::Live`] to the bucket's other watchers.
-    pub fn share(&self, batch: &Batch, format: u64, bytes: Bytes) {
+    pub fn share(&self, batch: &Batch, format: u64, bytes: Bytes, sizes: EventSizes) {
         let to = self.subscription.position;
         let from = to - batch.events.len() as u64;
         self.subscription
             .bucket
-            .share(SharedChunk { format, from, to, bytes, revision: batch.reached });
+            .share(SharedChunk { format, from, to, bytes, sizes, revision: batch.reached });
     }
 
     /// Moves to the newest revision and returns it, unless events are pending or the cache has not reached `start`.
@@ -215,10 +216,10 @@ impl EventCursor {
     }
 }
 
-/// Returns whether many other watchers are likely to have missed the same revisions. A label's bucket counts even with
-/// one watcher, because the agents of all nodes may each watch a label of their own.
+/// Returns whether many other watchers are likely to have missed the same revisions. The bucket of a label or shard
+/// counts even with one watcher, because the agents of all nodes, or a controller's replicas, may each have their own.
 fn is_one_of_many(key: &BucketKey, bucket: &Bucket) -> bool {
-    matches!(key, BucketKey::Label { .. }) || bucket.watchers() >= SHARED_PASS_WATCHERS_MIN
+    matches!(key, BucketKey::Label { .. } | BucketKey::Shard(_)) || bucket.watchers() >= SHARED_PASS_WATCHERS_MIN
 }
 
 /// Returns the revisions of `events` if they must be read from the store.

@@ -14,6 +14,7 @@ use super::bucket::{Bucket, BucketKey, Delivery, label_hashes};
 use super::event::Event;
 use super::index::indexed_text;
 use super::recent::RecentEvents;
+use super::shards::ShardBuckets;
 use crate::invariants::check_event_order;
 use crate::memory::{SharedLimit, Subtotal};
 use crate::node_index::node_field;
@@ -49,6 +50,7 @@ struct Buckets {
     by_namespace: HashMap<Box<str>, Arc<Bucket>>,
     by_object: HashMap<Box<str>, Arc<Bucket>>,
     by_label: HashMap<u64, Arc<Bucket>>,
+    by_shard: ShardBuckets,
     /// One map per selectable field.
     by_field: Vec<HashMap<Box<str>, Arc<Bucket>>>,
 }
@@ -295,8 +297,14 @@ impl Buckets {
 
         if event.has_unknown_past() {
             let by_field = self.by_field.iter().flat_map(HashMap::values);
-            return by_field.chain(self.by_label.values()).for_each(visit);
+            return by_field
+                .chain(self.by_label.values())
+                .chain(self.by_shard.all())
+                .for_each(visit);
         }
+
+        // Both versions have the same UID too.
+        self.by_shard.of(object).for_each(&mut visit);
 
         if !self.by_label.is_empty() {
             self.with_labels_of(event).for_each(&mut visit);
@@ -339,6 +347,7 @@ impl Buckets {
         self.by_namespace.values().for_each(&mut visit);
         self.by_object.values().for_each(&mut visit);
         self.by_label.values().for_each(&mut visit);
+        self.by_shard.all().for_each(&mut visit);
         self.by_field.iter().flat_map(HashMap::values).for_each(&mut visit);
     }
 
@@ -348,6 +357,7 @@ impl Buckets {
             BucketKey::Namespace(namespace) => self.by_namespace.entry(namespace.clone()).or_default(),
             BucketKey::Object(object) => self.by_object.entry(object.clone()).or_default(),
             BucketKey::Label { hash, .. } => self.by_label.entry(*hash).or_default(),
+            BucketKey::Shard(shard) => self.by_shard.entry(shard),
             BucketKey::Field(index, value) => {
                 if self.by_field.len() <= *index {
                     self.by_field.resize_with(index + 1, HashMap::new);
@@ -363,6 +373,7 @@ impl Buckets {
             BucketKey::Namespace(namespace) => drop(self.by_namespace.remove(namespace)),
             BucketKey::Object(object) => drop(self.by_object.remove(object)),
             BucketKey::Label { hash, .. } => drop(self.by_label.remove(hash)),
+            BucketKey::Shard(shard) => self.by_shard.remove(shard),
             BucketKey::Field(index, value) => drop(self.by_field[*index].remove(value)),
         }
     }

@@ -181,6 +181,7 @@ pub(super) fn indexed_text(bucket: &BucketKey, node_field: Option<usize>) -> Opt
         BucketKey::Namespace(namespace) => Some((Column::Namespace, namespace)),
         BucketKey::Field(field, node) if Some(*field) == node_field => Some((Column::Node, node)),
         BucketKey::Label { namespace: Some(namespace), .. } => Some((Column::Namespace, namespace)),
+        BucketKey::Shard(shard) => Some((Column::Namespace, shard.namespace.as_deref()?)),
         BucketKey::Field(..) | BucketKey::Label { .. } | BucketKey::All => None,
     }
 }

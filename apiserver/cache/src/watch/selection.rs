@@ -2,8 +2,11 @@
 
 use std::sync::Arc;
 
+use kuorum_schema::selector::shard::Shard;
+
 use super::bucket::{BucketKey, label_hash};
 use super::event::Inspects;
+use super::shards::ScopedShard;
 use crate::namespaces::Namespaces;
 use crate::object::Object;
 
@@ -14,6 +17,7 @@ pub struct Scope {
     pub name: Option<String>,
     /// A selectable field (its index in the resource) and the value that it must have.
     pub field: Option<(usize, String)>,
+    pub shard: Option<Shard>,
 }
 
 impl Scope {
@@ -38,10 +42,18 @@ impl Scope {
         })
     }
 
+    /// Whether it selects by nothing but namespace and name.
+    pub fn is_key_range(&self) -> bool {
+        self.field.is_none() && self.shard.is_none()
+    }
+
     pub fn matches(&self, object: &Object) -> bool {
-        self.namespace
-            .as_deref()
-            .is_none_or(|namespace| namespace == object.namespace())
+        // The hash of the UID is in the object itself, and the texts are one cache miss further.
+        self.shard.as_ref().is_none_or(|shard| object.is_in(shard))
+            && self
+                .namespace
+                .as_deref()
+                .is_none_or(|namespace| namespace == object.namespace())
             && self.name.as_deref().is_none_or(|name| name == object.name())
             && self.field.as_ref().is_none_or(|(index, value)| value == object.field(*index))
     }
@@ -69,6 +81,7 @@ impl Selection {
     pub fn new(scope: Scope, filter: Option<Filter>, namespaced: bool) -> Self {
         let is_whole_bucket = match (&scope.namespace, &scope.name, &scope.field) {
             (_, None, None) => true,
+            _ if scope.shard.is_some() => false,
             (None, None, Some(_)) => true,
             (namespace, Some(_), None) => namespace.is_some() == namespaced,
             _ => false,
@@ -96,7 +109,7 @@ impl Selection {
     pub(super) fn inspects(&self) -> Inspects {
         match &self.filter {
             Some(filter) if filter.reads_bodies => Inspects::Body,
-            None if self.scope.field.is_none() => Inspects::Key,
+            None if self.scope.is_key_range() => Inspects::Key,
             _ => Inspects::Metadata,
         }
     }
@@ -111,6 +124,10 @@ impl Selection {
         }
 
         let namespace = self.scope.namespace.as_deref();
+        // All shards of a controller have the same label selector, so that label's bucket would wake each of them.
+        if let Some(shard) = self.scope.shard.clone() {
+            return BucketKey::Shard(Box::new(ScopedShard { namespace: namespace.map(Box::from), shard }));
+        }
         if let Some((key, value)) = self.filter.as_ref().and_then(|filter| filter.required_label.as_deref()) {
             return BucketKey::Label {
                 hash: label_hash(namespace, key, value),

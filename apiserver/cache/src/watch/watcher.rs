@@ -11,9 +11,11 @@ use futures_util::stream::BoxStream;
 use kuorum_schema::bug;
 use tokio::sync::OwnedSemaphorePermit;
 
+use super::bucket::SharedChunk;
 use super::cursor::{EventCursor, Next, WatchSource};
 use super::event::{Batch, ChunkLimits, Event, EventType, whole_revisions};
 use super::hub::Subscription;
+use super::sizes::EventSizes;
 use super::{Selection, WatchError};
 use crate::namespaces::Namespaces;
 use crate::object::Object;
@@ -59,6 +61,7 @@ impl Format for JsonLines {
 pub struct Chunk {
     /// Empty when nothing in a stretch of events was selected.
     pub bytes: Bytes,
+    pub sizes: EventSizes,
     /// All events up to this revision have been delivered. 0 for initial objects.
     pub revision: u64,
     /// Set to the initial state's revision if this chunk completes the initial objects.
@@ -148,9 +151,9 @@ impl Watcher {
 
         let mut examined = 0;
         loop {
-            let (bytes, revision) = ready!(self.poll_events(cx, format, limits, &mut examined))?;
-            if !bytes.is_empty() || examined >= EXAMINED_MAX {
-                return Poll::Ready(Ok(Chunk { bytes, revision, initial_end: None }));
+            let chunk = ready!(self.poll_events(cx, format, limits, &mut examined))?;
+            if !chunk.bytes.is_empty() || examined >= EXAMINED_MAX {
+                return Poll::Ready(Ok(chunk));
             }
         }
     }
@@ -172,14 +175,14 @@ impl Watcher {
         Poll::Ready(Ok(()))
     }
 
-    /// Encodes the next events, and returns them with the last one's revision.
+    /// Encodes the next events.
     fn poll_events(
         &mut self,
         cx: &mut Context<'_>,
         format: &dyn Format,
         limits: ChunkLimits,
         examined: &mut usize,
-    ) -> Poll<Result<(Bytes, u64), WatchError>> {
+    ) -> Poll<Result<Chunk, WatchError>> {
         if self.backlog.is_empty() {
             if self.staging {
                 return Poll::Pending;
@@ -187,17 +190,19 @@ impl Watcher {
 
             let shared_format = self.selection.shareable.then(|| format.id());
             match ready!(self.cursor.poll_next(cx, shared_format, limits))? {
-                Next::Encoded(shared) => return Poll::Ready(Ok((shared.bytes, shared.revision))),
+                Next::Encoded(SharedChunk { bytes, sizes, revision, .. }) => {
+                    return Poll::Ready(Ok(Chunk { bytes, sizes, revision, initial_end: None }));
+                }
                 Next::Live(batch) if batch.events.len() <= limits.events => {
                     *examined += batch.events.len();
-                    let bytes = encode_events(&batch.events, &self.selection, self.after, format);
+                    let chunk = self.encode(&batch.events, batch.reached, format);
                     // If the encoder has hit a bug, the bytes may be wrong, and must not reach other watchers.
                     if let Some(format) = shared_format
                         && bug::check().is_ok()
                     {
-                        self.cursor.share(&batch, format, bytes.clone());
+                        self.cursor.share(&batch, format, chunk.bytes.clone(), chunk.sizes);
                     }
-                    return Poll::Ready(Ok((bytes, batch.reached)));
+                    return Poll::Ready(Ok(chunk));
                 }
                 Next::Live(batch) | Next::Missed(batch) => self.set_backlog(batch),
             }
@@ -206,8 +211,23 @@ impl Watcher {
         let events = self.take_backlog(limits);
         *examined += events.len();
         let revision = events.last().map_or(0, |event| event.revision());
-        let bytes = encode_events(&events, &self.selection, self.after, format);
-        Poll::Ready(Ok((bytes, revision)))
+        Poll::Ready(Ok(self.encode(&events, revision, format)))
+    }
+
+    /// Encodes the selected ones of `events`, which are complete up to `revision`.
+    fn encode(&self, events: &[Arc<Event>], revision: u64, format: &dyn Format) -> Chunk {
+        let selected: Vec<_> = events
+            .iter()
+            .filter(|event| event.revision() > self.after)
+            .filter_map(|event| event.for_watcher(|object| self.selection.selects(object)))
+            .collect();
+        let bytes: usize = selected.iter().map(|(_, object)| object.json_len() + LINE_OVERHEAD_BYTES).sum();
+        let mut out = Vec::with_capacity(bytes);
+        let mut sizes = EventSizes::default();
+        for (kind, object) in selected {
+            sizes.add(write_line(format, kind, object, &mut out));
+        }
+        Chunk { bytes: Bytes::from(out), sizes, revision, initial_end: None }
     }
 
     fn set_backlog(&mut self, batch: Batch) {
@@ -266,6 +286,7 @@ impl Watcher {
 
     fn initial_chunk(&mut self, format: &dyn Format, limits: ChunkLimits) -> Chunk {
         let mut out = Vec::new();
+        let mut sizes = EventSizes::default();
         let mut remaining = limits.events;
         let mut initial_end = None;
 
@@ -273,8 +294,8 @@ impl Watcher {
             // The loop gets one more round than there are objects, so that this chunk also finds the end.
             remaining = remaining.min(cursor.remaining() + 1);
 
-            // Without a filter, passing over an object costs next to nothing.
-            let mut examinable = if self.selection.filter.is_some() {
+            // A filter may be slow, and a narrow shard passes over nearly all objects.
+            let mut examinable = if self.selection.filter.is_some() || self.selection.scope.shard.is_some() {
                 EXAMINED_MAX
             } else {
                 usize::MAX
@@ -293,7 +314,7 @@ impl Watcher {
                         let line_bytes = object.json_len() + LINE_OVERHEAD_BYTES;
                         out.reserve(line_bytes.saturating_mul(remaining).min(limits.bytes + line_bytes));
                     }
-                    format.line(EventType::Added, object, &mut out);
+                    sizes.add(write_line(format, EventType::Added, object, &mut out));
                     remaining -= 1;
                 }
             }
@@ -303,23 +324,16 @@ impl Watcher {
             self.initial = None;
             self.pinned = None;
         }
-        Chunk { bytes: Bytes::from(out), revision: 0, initial_end }
+        Chunk { bytes: Bytes::from(out), sizes, revision: 0, initial_end }
     }
 }
 
 /// Approximate size of the event envelope around an object.
 const LINE_OVERHEAD_BYTES: usize = 40;
 
-fn encode_events(events: &[Arc<Event>], selection: &Selection, after: u64, format: &dyn Format) -> Bytes {
-    let selected: Vec<_> = events
-        .iter()
-        .filter(|event| event.revision() > after)
-        .filter_map(|event| event.for_watcher(|object| selection.selects(object)))
-        .collect();
-    let bytes: usize = selected.iter().map(|(_, object)| object.json_len() + LINE_OVERHEAD_BYTES).sum();
-    let mut out = Vec::with_capacity(bytes);
-    for (kind, object) in selected {
-        format.line(kind, object, &mut out);
-    }
-    Bytes::from(out)
+/// Appends an event, and returns its size.
+fn write_line(format: &dyn Format, kind: EventType, object: &Object, out: &mut Vec<u8>) -> usize {
+    let start = out.len();
+    format.line(kind, object, out);
+    out.len() - start
 }

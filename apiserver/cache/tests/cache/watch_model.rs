@@ -18,6 +18,7 @@ use kuorum_cache::{
     Store, StoreError, TransformerError, Txn, ValueTransformer, value,
 };
 use kuorum_cache_testing::InMemory;
+use kuorum_schema::selector::shard::{self, HashRange, Shard, ShardKey, ShardSelector};
 use proptest::prelude::*;
 use tokio::time::Instant;
 
@@ -93,6 +94,7 @@ struct Selection {
     field: Option<char>,
     label: Option<char>,
     label_source: LabelSource,
+    shard: Option<Shard>,
 }
 
 /// How a watcher's filter finds the label.
@@ -121,12 +123,17 @@ impl Selection {
             namespace: self.namespace.clone(),
             name: self.name.clone(),
             field: self.field.map(|field| (0, field.to_string())),
+            shard: self.shard.clone(),
         }
     }
 
     fn matches(&self, key: &str, thing: &Thing) -> bool {
         let (namespace, name) = key.split_once('/').unwrap();
-        self.namespace.as_deref().is_none_or(|n| n == namespace)
+        let hashed = |shard: &Shard| if shard.key() == ShardKey::Uid { key } else { namespace };
+        self.shard
+            .as_ref()
+            .is_none_or(|shard| shard.contains(shard::hash(hashed(shard))))
+            && self.namespace.as_deref().is_none_or(|n| n == namespace)
             && self.name.as_deref().is_none_or(|n| n == name)
             && self.field.is_none_or(|f| f == thing.field)
             && self.label.is_none_or(|l| l == thing.label)
@@ -135,6 +142,20 @@ impl Selection {
 
 fn letter() -> impl Strategy<Value = char> {
     prop::sample::select(vec!['x', 'y', 'z'])
+}
+
+/// Similar texts have nearly the same FNV hash, so the ranges are bounded by the hashes of the model's own texts.
+fn any_shard() -> impl Strategy<Value = Shard> {
+    let range = prop::array::uniform2((0..3u8, 0..4u8));
+    (prop::sample::select(&ShardKey::ALL[..]), prop::collection::vec(range, 1..3)).prop_map(|(key, ranges)| {
+        let hash = |(ns, name)| match key {
+            ShardKey::Uid => shard::hash(&format!("ns{ns}/o{name}")),
+            ShardKey::Namespace => shard::hash(&format!("ns{ns}")),
+        };
+        let bounds = ranges.into_iter().map(|bounds| bounds.map(hash));
+        let ranges = bounds.map(|[a, b]| HashRange { first: a.min(b), last: a.max(b) }).collect();
+        Shard::new(&ShardSelector { key, ranges })
+    })
 }
 
 fn step() -> impl Strategy<Value = ModelStep> {
@@ -154,13 +175,15 @@ fn step() -> impl Strategy<Value = ModelStep> {
         prop::option::weighted(0.3, letter()),
         prop::option::weighted(0.5, letter()),
         prop::sample::select(vec![LabelSource::Labels, LabelSource::Index, LabelSource::Body]),
+        prop::option::weighted(0.3, any_shard()),
     )
-        .prop_map(|(namespace, name, field, label, label_source)| Selection {
+        .prop_map(|(namespace, name, field, label, label_source, shard)| Selection {
             namespace,
             name,
             field,
             label,
             label_source,
+            shard,
         });
 
     let steps = prop_oneof![
@@ -283,7 +306,7 @@ fn packed(key: &str, thing: &Thing) -> Bytes {
     let (namespace, name) = key.split_once('/').unwrap();
     let Thing { label, field, is_encrypted } = thing;
     let json = format!(
-        r#"{{"metadata":{{"name":"{name}","namespace":"{namespace}","labels":{{"l":"{label}"}}}},"spec":{{"f":"{field}"}}}}"#
+        r#"{{"metadata":{{"name":"{name}","namespace":"{namespace}","uid":"{key}","labels":{{"l":"{label}"}}}},"spec":{{"f":"{field}"}}}}"#
     );
     let value = value::pack(json.as_bytes(), r#"{"metadata":{"#.len() as u32);
     if *is_encrypted {

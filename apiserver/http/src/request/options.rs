@@ -15,6 +15,7 @@ const NOT_OLDER_THAN: &str = "NotOlderThan";
 pub struct ListOptions {
     pub label_selector: String,
     pub field_selector: String,
+    pub shard_selector: String,
     pub watch: bool,
     pub allow_watch_bookmarks: bool,
     /// The unparsed value; empty if absent.
@@ -37,6 +38,7 @@ impl ListOptions {
         let mut options = ListOptions {
             label_selector: query.text("labelSelector").to_owned(),
             field_selector: query.text("fieldSelector").to_owned(),
+            shard_selector: query.text("shardSelector").to_owned(),
             watch: query.flag("watch"),
             allow_watch_bookmarks: query.flag("allowWatchBookmarks"),
             resource_version: query.text("resourceVersion").to_owned(),

@@ -50,6 +50,11 @@ impl ListEncoder {
             meta.continue_token.get_or_insert_default();
         }
 
+        if renderer.view() == View::Table {
+            // kube-apiserver does not copy it into a table.
+            meta.shard_info = None;
+        }
+
         let items = match renderer.kind().row_sort_key() {
             Some(rank) if renderer.view() == View::Table => items.sorted_by_rank(rank),
             _ => items,

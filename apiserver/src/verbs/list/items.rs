@@ -15,6 +15,14 @@ pub struct ListMeta {
     pub continue_token: Option<String>,
     #[serde(rename = "remainingItemCount", skip_serializing_if = "Option::is_none")]
     pub remaining_item_count: Option<usize>,
+    #[serde(rename = "shardInfo", skip_serializing_if = "Option::is_none")]
+    pub shard_info: Option<ShardInfo>,
+}
+
+/// Tells a client that the server has applied its shard selector.
+#[derive(Clone, Serialize)]
+pub struct ShardInfo {
+    pub selector: String,
 }
 
 /// The objects of a list.

@@ -6,7 +6,7 @@ use kuorum_apiserver_overload::transfer::LARGE_BYTES_MIN;
 use kuorum_apiserver_state::context::ResourceRequest;
 use kuorum_cache::Object;
 
-use super::items::{Items, ListMeta};
+use super::items::{Items, ListMeta, ShardInfo};
 use super::token::ContinueToken;
 use crate::verbs::holds::Holds;
 
@@ -17,6 +17,7 @@ pub struct Page {
     pub next: Option<ContinueToken>,
     /// The number of remaining objects; only set without a selector.
     pub(super) remaining: Option<usize>,
+    pub(super) shard_info: Option<ShardInfo>,
 }
 
 impl Page {
@@ -50,6 +51,7 @@ impl Page {
             resource_version: self.revision.to_string(),
             continue_token: self.next.as_ref().map(ContinueToken::encode),
             remaining_item_count: self.remaining,
+            shard_info: self.shard_info.clone(),
         }
     }
 }

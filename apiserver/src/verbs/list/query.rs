@@ -10,7 +10,7 @@ use kuorum_apiserver_state::objects::{fence, version};
 use kuorum_cache::Resource;
 
 use super::Page;
-use super::items::Items;
+use super::items::{Items, ShardInfo};
 use super::scan::{Scan, Scanned};
 use super::token::ContinueToken;
 use crate::verbs::holds::Holds;
@@ -96,7 +96,19 @@ impl Query {
         let scanned = scan.run(exact_revision).await;
         let Scanned { revision, items, rest } = scanned.map_err(|error| offer_continuation(error, token))?;
 
-        let mut page = Page { revision, items, holds, next: None, remaining: None };
+        let shard_info = self
+            .selection
+            .shard_selector
+            .as_ref()
+            .map(|shard| ShardInfo { selector: shard.to_string() });
+        let mut page = Page {
+            revision,
+            items,
+            holds,
+            next: None,
+            remaining: None,
+            shard_info,
+        };
         if let Some(rest) = rest {
             let key = rest.after.key();
             page.next = Some(ContinueToken::after(key.trim_prefix(&prefix), Some(revision)));

@@ -47,6 +47,7 @@ pub fn with_all_pages(request: &ResourceRequest<'_>, query: Query, first: Page) 
     let request = &ResourceRequest { accept, ..*request };
     let meta = ListMeta {
         resource_version: first.revision.to_string(),
+        shard_info: first.shard_info,
         ..ListMeta::default()
     };
     let list = ListEncoder::new(Renderer::for_request(request)?, first.items, meta);

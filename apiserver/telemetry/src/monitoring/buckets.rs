@@ -9,6 +9,13 @@ const DURATIONS: &[f64] = &[
 const SHORT_DURATIONS: &[f64] = &[0.000_1, 0.000_3, 0.001, 0.003, 0.01, 0.03, 0.1, 0.3, 1.0, 5.0];
 /// Buckets for response sizes, from 1 KB to 1 GB.
 const SIZES: &[f64] = &[1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9];
+/// Buckets for watch events, in bytes. The cache counts events in the same classes.
+const EVENT_SIZES: &[f64] = &[1024.0, 2048.0, 4096.0, 8192.0, 16384.0, 32768.0, 65536.0, 131_072.0];
+/// Buckets for streamed lists, in seconds.
+const STREAMED_LIST_DURATIONS: &[f64] = &[
+    0.05, 0.1, 0.2, 0.4, 0.6, 0.8, 1.0, 1.25, 1.5, 2.0, 3.0, 4.0, 5.0, 6.0, 8.0, 10.0, 15.0, 20.0, 30.0, 45.0, 60.0,
+    90.0, 120.0, 180.0, 300.0,
+];
 /// Buckets for authentication and authorization, in seconds: 1 ms to 16 s, doubling.
 const AUTH_DURATIONS: &[f64] =
     &[0.001, 0.002, 0.004, 0.008, 0.016, 0.032, 0.064, 0.128, 0.256, 0.512, 1.024, 2.048, 4.096, 8.192, 16.384];
@@ -38,6 +45,8 @@ const QUEUE_DURATIONS: &[f64] = &[1e-8, 1e-7, 1e-6, 1e-5, 1e-4, 0.001, 0.01, 0.1
 pub fn for_metric(name: &str) -> &'static [f64] {
     match name {
         "apiserver_response_sizes" => SIZES,
+        "apiserver_watch_events_sizes" => EVENT_SIZES,
+        "apiserver_watch_list_duration_seconds" => STREAMED_LIST_DURATIONS,
         "authentication_duration_seconds" | "authorization_duration_seconds" => AUTH_DURATIONS,
         "apiserver_authorization_webhook_duration_seconds" => AUTHORIZER_DURATIONS,
         "apiserver_authorization_match_condition_evaluation_seconds" => MATCH_DURATIONS,
