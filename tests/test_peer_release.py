@@ -65,7 +65,8 @@ class Downloads(unittest.TestCase):
             "no_proxy": "127.0.0.1",
         }
         command = [sys.executable, "-B", "-c", "import peer; print(peer.APISERVER, peer.ETCD, sep='\\n')"]
-        return subprocess.run(command, cwd=BENCHES, env=os.environ | variables, capture_output=True, text=True)
+        environment = os.environ | variables
+        return subprocess.run(command, cwd=BENCHES, env=environment, capture_output=True, text=True, check=False)
 
     def assert_refused(self, problem, version="1.37.4"):
         result = self.programs_of_benchmarks(version)

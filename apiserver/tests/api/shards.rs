@@ -80,8 +80,7 @@ async fn a_shard_is_listed_in_pages_watched_and_deleted() {
             token = page["metadata"]["continue"]
                 .as_str()
                 .filter(|next| !next.is_empty())
-                .map(escape_segment)
-                .map(String::from);
+                .map(escape_segment);
         }
         assert_eq!(paged, lower);
 
