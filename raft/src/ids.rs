@@ -1,5 +1,9 @@
 //! Deterministic 64-bit ids from names, the same on every machine and in every version.
 
+use std::hash::Hasher;
+
+use fnv::FnvHasher;
+
 use crate::ports::NodeId;
 
 /// Derives the cluster id from `--initial-cluster-token`. Never 0.
@@ -16,13 +20,13 @@ pub fn member_id(cluster_id: u64, name: &str, salt: u64) -> NodeId {
 /// FNV-1a over the length-prefixed parts, with a finalizer so that similar names give distant ids. Never returns 0,
 /// which means "no member" on the wire.
 fn hash(parts: &[&[u8]]) -> u64 {
-    let mut h: u64 = 0xcbf2_9ce4_8422_2325;
-    let mut update = |byte: u8| h = (h ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3);
+    let mut hasher = FnvHasher::default();
     for part in parts {
-        (part.len() as u64).to_be_bytes().into_iter().for_each(&mut update);
-        part.iter().copied().for_each(&mut update);
+        hasher.write(&(part.len() as u64).to_be_bytes());
+        hasher.write(part);
     }
 
+    let mut h = hasher.finish();
     h = (h ^ (h >> 33)).wrapping_mul(0xff51_afd7_ed55_8ccd);
     h = (h ^ (h >> 33)).wrapping_mul(0xc4ce_b9fe_1a85_ec53);
     (h ^ (h >> 33)).max(1)

@@ -8,6 +8,10 @@ mod reader;
 mod tests;
 mod writer;
 
+use std::hash::Hasher;
+
+use fnv::FnvHasher;
+
 pub use reader::{Entry, Reader};
 pub use writer::Writer;
 
@@ -88,9 +92,9 @@ fn page_header(id: u64, flags: u16, count: u16, overflow: u32) -> Vec<u8> {
 }
 
 fn fnv1a(bytes: &[u8]) -> u64 {
-    bytes
-        .iter()
-        .fold(0xcbf2_9ce4_8422_2325, |hash, &byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))
+    let mut hasher = FnvHasher::default();
+    hasher.write(bytes);
+    hasher.finish()
 }
 
 /// Takes consecutive fields from the front of a slice. Each method returns `None` at its end.
