@@ -4,6 +4,7 @@
 //! built-in object. So [`Decoder`] does once all that such a read does. Like a read, it validates nothing.
 
 mod built_in;
+mod compression;
 mod custom;
 mod document;
 mod old_versions;
@@ -19,6 +20,7 @@ use kuorum_schema::Value;
 use kuorum_schema::{Schema, codec};
 
 use built_in::BuiltInResource;
+pub use compression::FrameError;
 use custom::CustomResource;
 use document::Document;
 use read_hooks::IpFamily;
@@ -60,6 +62,8 @@ pub enum DecodeError {
     UnknownVersion { api_version: String, kind: String, expected: String },
     #[error("the value is malformed: {0}")]
     Malformed(#[from] codec::DecodeError),
+    #[error("the compressed value {0}")]
+    Compressed(#[from] FrameError),
     #[error(transparent)]
     StoredFormat(#[from] ValueError),
 }
@@ -102,6 +106,7 @@ impl Decoder {
     /// A custom object can outlive its CRD, and is served again once the CRD is back. So an unknown resource is an
     /// error only if the value is not a custom object of `group`.
     pub fn decode(&self, group: &str, plural: &str, stored: &[u8]) -> Result<Decoded, DecodeError> {
+        let stored = &*compression::decompress(stored)?;
         match self.resource(group, plural) {
             Some(Resource::BuiltIn(resource)) => resource.decode(&Document::detect(stored)?, self.primary_ip_family),
             Some(Resource::Custom(resource)) => resource.decode(group, &Document::detect(stored)?),
