@@ -3,12 +3,13 @@
 use std::sync::OnceLock;
 use std::time::Instant;
 
-use metrics::{Counter, Histogram, Label};
+use metrics::{Counter, Gauge, Histogram, Label};
 
 /// The metrics of one resource.
 pub(crate) struct ResourceMetrics {
     labels: [Label; 2],
-    events: [Counter; 2],
+    events: [Counter; 3],
+    revision: Gauge,
     /// Indexed by operation, and registered on first use.
     requests: [OnceLock<RequestMetrics>; 3],
 }
@@ -44,14 +45,30 @@ impl ResourceMetrics {
         let group = if group == "core" { "" } else { group };
         let resource = resource.trim_end_matches('/');
         let labels = [Label::new("group", group.to_owned()), Label::new("resource", resource.to_owned())];
-        let events = ["apiserver_storage_events_received_total", "apiserver_watch_cache_events_received_total"]
-            .map(|name| metrics::counter!(name, labels.iter()));
-        ResourceMetrics { labels, events, requests: Default::default() }
+        // Events are dispatched to the watchers as they are received.
+        let events = [
+            "apiserver_storage_events_received_total",
+            "apiserver_watch_cache_events_received_total",
+            "apiserver_watch_cache_events_dispatched_total",
+        ]
+        .map(|name| metrics::counter!(name, labels.iter()));
+        let revision = metrics::gauge!("apiserver_watch_cache_resource_version", labels.iter());
+        ResourceMetrics { labels, events, revision, requests: Default::default() }
     }
 
     /// Counts events received from the store.
     pub fn received(&self, events: usize) {
         self.events.iter().for_each(|counter| counter.increment(events as u64));
+    }
+
+    /// Counts a load of all objects, which were read at `revision`.
+    pub fn initialized(&self, revision: u64) {
+        metrics::counter!("apiserver_watch_cache_initializations_total", self.labels.iter()).increment(1);
+        self.advanced(revision);
+    }
+
+    pub fn advanced(&self, revision: u64) {
+        self.revision.set(revision as f64);
     }
 
     /// Counts a watcher that was terminated for being too slow.

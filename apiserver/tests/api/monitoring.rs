@@ -133,6 +133,8 @@ async fn metrics_include_the_series_used_by_alerts() {
             roles["items"].as_array().unwrap().len() as f64
         }),
         ("apiserver_storage_events_received_total", kind.to_owned(), 2.0),
+        ("apiserver_watch_cache_events_dispatched_total", kind.to_owned(), 2.0),
+        ("apiserver_watch_cache_initializations_total", kind.to_owned(), 1.0),
         ("etcd_request_duration_seconds_count", format!("{kind},operation=\"create\""), 2.0),
         ("etcd_requests_total", format!("{kind},operation=\"update\""), 1.0),
         ("etcd_request_errors_total", format!("{kind},operation=\"create\""), 0.0),

@@ -46,6 +46,7 @@ impl Resource {
         // The hub's lock is also taken by the task that applies the events of other resources, so this comes before it.
         let observed = self.shared.observers.replace_in_steps(&objects, budget);
         self.reset_hub(revision, || publish(&contents));
+        self.shared.metrics.initialized(revision);
         self.account_for_all(replaced, &objects);
         observed.and_then(|()| self.shared.event_handlers.replace_in_steps(&objects, budget))
     }
@@ -110,6 +111,7 @@ impl Resource {
 
     /// Publishes a new state, with the changes that led to it from the last one.
     pub(crate) fn publish(&self, contents: &Contents, state: ResourceState, changes: Vec<Change>) {
+        self.shared.metrics.advanced(state.changed);
         self.shared
             .hub
             .publish(&changes, || self.swap(contents, state, &changes, &Resolved::new()));
