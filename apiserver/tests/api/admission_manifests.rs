@@ -228,6 +228,40 @@ async fn mutating_webhooks_from_files_run_before_those_in_the_api() {
 }
 
 #[tokio::test]
+async fn static_order_places_the_webhooks_from_files() {
+    let backend = TestServer::start(MockResponses::default()).await;
+    let appending = |name: &str| {
+        let patch = json!([{"op": "add", "path": "/metadata/finalizers/-", "value": format!("example.com/{name}")}]);
+        let response =
+            json!({"allowed": true, "patchType": "JSONPatch", "patch": BASE64_STANDARD.encode(patch.to_string())});
+        webhook_configuration("MutatingWebhookConfiguration", name, respond(&backend, &format!("/{name}"), response))
+    };
+
+    for (order, names) in
+        [("StaticFirst", [NAME, "a", "z"]), ("StaticLast", ["a", "z", NAME]), ("ByName", ["a", NAME, "z"])]
+    {
+        let directory = Directory::new("MutatingAdmissionWebhook", &[appending(NAME)]);
+        let file = directory.path("admission.json");
+        let mut settings: Value = serde_json::from_slice(&std::fs::read(&file).unwrap()).unwrap();
+        settings["plugins"][0]["configuration"]["staticOrder"] = order.into();
+        std::fs::write(file, settings.to_string()).unwrap();
+
+        let server = directory.serve().await;
+        for name in ["z", "a"] {
+            server
+                .post(&format!("{ADMISSION}/mutatingwebhookconfigurations"), &appending(name))
+                .await
+                .is(201);
+        }
+        let mut object = config_map("a");
+        object["metadata"]["finalizers"] = json!(["example.com/own"]);
+        let expected = ["own"].iter().chain(&names).map(|name| format!("example.com/{name}"));
+        let created = server.post(CONFIG_MAPS, &object).await.is(201).json();
+        assert_eq!(created["metadata"]["finalizers"], json!(Vec::from_iter(expected)), "{order}");
+    }
+}
+
+#[tokio::test]
 async fn a_valid_change_is_loaded_and_an_invalid_one_keeps_the_previous_manifests() {
     if rerun_in_subprocess() {
         return;

@@ -145,11 +145,9 @@ impl<T: AsRef<MatchCriteria>> Index<T> {
         Some(matched).filter(|matched| !matched.is_empty())
     }
 
-    /// Returns the position, in the order of evaluation, of the first entry that satisfies `predicate`.
-    pub fn position(&self, predicate: impl Fn(&T) -> bool) -> Option<usize> {
-        let first = self.from_manifests.0.load();
-        let second = self.from_api.0.load();
-        first.all.iter().chain(&second.all).position(|entry| predicate(entry))
+    /// Returns all entries, those from manifests first.
+    pub fn all(&self) -> Vec<Arc<T>> {
+        [&self.from_manifests.0.load().all[..], &self.from_api.0.load().all].concat()
     }
 }
 

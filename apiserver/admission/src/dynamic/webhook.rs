@@ -48,6 +48,7 @@ pub struct Webhooks {
     credentials: HostCredentials,
     pub configurations: Arc<ConfigurationCache<Vec<Arc<Hook>>>>,
     pub index: Index<Hook>,
+    order: StaticOrder,
 }
 
 #[derive(Default, Deserialize)]
@@ -55,14 +56,45 @@ pub struct Webhooks {
 struct Settings {
     kube_config_file: String,
     static_manifests_dir: String,
+    static_order: Option<StaticOrder>,
+}
+
+/// When the webhooks from manifests are called, relative to those in the API.
+#[derive(Clone, Copy, Debug, Default, Deserialize)]
+enum StaticOrder {
+    #[default]
+    #[serde(alias = "")]
+    StaticFirst,
+    StaticLast,
+    ByName,
+}
+
+impl StaticOrder {
+    /// Rearranges `hooks`, which begin with those from manifests.
+    fn arrange<T>(self, hooks: &mut [T], hook: impl Fn(&T) -> &Hook) {
+        match self {
+            StaticOrder::StaticFirst => {}
+            StaticOrder::StaticLast => hooks.sort_by_key(|item| hook(item).origin == Origin::Manifest),
+            StaticOrder::ByName => hooks.sort_by(|a, b| hook(a).configuration.cmp(&hook(b).configuration)),
+        }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Origin {
+    Manifest,
+    Api,
 }
 
 impl Webhooks {
     pub fn new(phase: Phase, source: &'static Source, settings: Option<&Value>) -> anyhow::Result<Self> {
-        let Settings { kube_config_file: file, static_manifests_dir } =
+        let Settings { kube_config_file: file, static_manifests_dir, static_order } =
             settings::decode_strict(settings, &SETTINGS_VERSIONS)?;
         if !file.is_empty() && std::path::Path::new(&file).is_relative() {
             anyhow::bail!("kubeConfigFile: Invalid value: {file:?}: must be an absolute path");
+        }
+        if static_order.is_some() && static_manifests_dir.is_empty() {
+            anyhow::bail!("staticOrder may only be set when staticManifestsDir is set");
         }
 
         let credentials = if file.is_empty() {
@@ -71,7 +103,13 @@ impl Webhooks {
             HostCredentials::load(file.as_ref())?
         };
         let index = Index::new(Manifests::new(source, &static_manifests_dir)?);
-        Ok(Webhooks { phase, credentials, configurations: Arc::default(), index })
+        Ok(Webhooks {
+            phase,
+            credentials,
+            configurations: Arc::default(),
+            index,
+            order: static_order.unwrap_or_default(),
+        })
     }
 
     pub fn matching(&self, review: &Review<'_>) -> Option<Vec<Matched<Hook>>> {
@@ -86,30 +124,42 @@ impl Webhooks {
             return None;
         }
 
-        let from_manifests = |objects: &[Value]| objects.iter().flat_map(|object| self.compile(object)).collect();
+        let from_manifests = |objects: &[Value]| {
+            objects
+                .iter()
+                .flat_map(|object| self.compile(object, Origin::Manifest))
+                .collect()
+        };
         let from_api = || {
             self.configurations
-                .compiled(|configuration| self.compile(configuration))
+                .compiled(|configuration| self.compile(configuration, Origin::Api))
                 .concat()
         };
 
         // Webhooks in the API apply to no admission configuration, so that a broken one can always be repaired.
         let is_exempt = review.kind.descriptor.configures_admission;
         // Selectors are evaluated later, because one webhook can add a label that the next one selects.
-        self.index
-            .matching(review, is_exempt, self.configurations.generation(), |_| false, from_manifests, from_api)
+        let generation = self.configurations.generation();
+        let mut matched = self
+            .index
+            .matching(review, is_exempt, generation, |_| false, from_manifests, from_api)?;
+        self.order.arrange(&mut matched, |(hook, _)| hook);
+        Some(matched)
     }
 
     /// Returns a webhook's index among all webhooks, for audit annotations.
     pub fn position(&self, hook: &Arc<Hook>) -> usize {
         let is_same = |other: &Hook| other.configuration == hook.configuration && other.name == hook.name;
-        self.index.position(is_same).unwrap_or_default()
+        let mut all = self.index.all();
+        self.order.arrange(&mut all, |hook| hook);
+        all.iter().position(|other| is_same(other)).unwrap_or_default()
     }
 
-    fn compile(&self, configuration: &Value) -> Vec<Arc<Hook>> {
+    fn compile(&self, configuration: &Value, origin: Origin) -> Vec<Arc<Hook>> {
         // A validating webhook has the same fields, except for the reinvocation policy.
         let hook = |hook: &MutatingWebhook| Hook {
             phase: self.phase,
+            origin,
             configuration: object_meta(configuration).name().to_owned(),
             name: hook.name().to_owned(),
             criteria: MatchCriteria::from_webhook(hook),
@@ -136,6 +186,7 @@ impl Webhooks {
 
 pub struct Hook {
     phase: Phase,
+    origin: Origin,
     pub configuration: String,
     pub name: String,
     criteria: MatchCriteria,
@@ -440,9 +491,10 @@ mod tests {
             "{{apiVersion: apiserver.config.k8s.io/v1, kind: WebhookAdmissionConfiguration,
               kubeConfigFile: {path:?}, staticManifestsDir: /a}}"
         );
-        assert_fields_have_effects(&shape::<Settings>(), &[&example], |settings| {
+        let ordered = example.replace("/a}", "/a, staticOrder: ByName}");
+        assert_fields_have_effects(&shape::<Settings>(), &[&example, &ordered], |settings| {
             let plugin = Webhooks::new(Phase::Validate, &SOURCE, Some(settings)).ok()?;
-            Some(format!("{:?}", (plugin.credentials, plugin.index.manifests.is_some())))
+            Some(format!("{:?}", (plugin.credentials, plugin.index.manifests.is_some(), plugin.order)))
         });
     }
 }
