@@ -73,6 +73,7 @@ pub type Decode<'a> = dyn Fn(Option<&CurrentObject>) -> Result<Value, ApiError> 
 pub struct WriteResult {
     pub json: Bytes,
     pub code: StatusCode,
+    pub revision: u64,
 }
 
 /// The object of one attempt as it passes through the steps.

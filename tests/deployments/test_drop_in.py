@@ -54,7 +54,7 @@ class DropIn(Case):
 
     def test_kueue_dra_suite(self) -> None:
         """The suite turns on a beta API, and sets gates that are locked by now."""
-        self.serve_as_envtest("--feature-gates=DynamicResourceAllocation=true,DRAExtendedResource=true,DRAPartitionableDevices=true "
+        self.serve_as_envtest("--feature-gates=DRAExtendedResource=true,DRAPartitionableDevices=true "
                               "--runtime-config=resource.k8s.io/v1beta2=true")
         self.assertNotRegex(self.log(), "feature gate|runtime-config")
         versions = [line for line in self.ask("api-versions").split() if line.startswith("resource.k8s.io/")]
@@ -84,7 +84,7 @@ class DropIn(Case):
 
     def test_kwok(self):
         self.assertRegex(run(self.assets / "etcd", "--version"), r"^etcd Version: 3\.6\.\d")
-        self.assertRegex(run(self.assets / "kube-apiserver", "--version"), r"^Kubernetes v1\.37\.\d")
+        self.assertRegex(run(self.assets / "kube-apiserver", "--version"), r"^Kubernetes v1\.38\.\d")
         self.serve(
             """--name=node0 --auto-compaction-retention=1 --quota-backend-bytes=8589934592 --data-dir=$DIR/data
             --initial-advertise-peer-urls=http://0.0.0.0:2380 --listen-peer-urls=http://0.0.0.0:2380
@@ -190,7 +190,7 @@ class DropIn(Case):
                    "--tls-cert-file=$DIR/admin.crt --tls-private-key-file=$DIR/admin.key")
         self.assertIn('"emulationMinor":"36"', "".join(self.ask("get --raw=/version").split()))
         run(KUORUM, "assets", self.assets)
-        self.assertRegex(run(self.assets / "kube-apiserver", "--version"), r"^Kubernetes v1\.37\.\d")
+        self.assertRegex(run(self.assets / "kube-apiserver", "--version"), r"^Kubernetes v1\.38\.\d")
 
 
 if __name__ == "__main__":

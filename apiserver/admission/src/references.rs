@@ -8,6 +8,12 @@ use kuorum_schema::value::Name;
 
 /// Returns the names of the Secrets that a pod references. Upstream: `VisitPodSecretNames`.
 pub fn secrets(pod: &Pod) -> impl Iterator<Item = &str> {
+    let pull = pod.spec().image_pull_secrets().iter().map(|secret| secret.name());
+    pull.filter(|name| !name.is_empty()).chain(mounted_secrets(pod))
+}
+
+/// Like [`secrets`], without those for pulling images.
+pub fn mounted_secrets(pod: &Pod) -> impl Iterator<Item = &str> {
     let spec = pod.spec();
     let from_containers = all_containers(spec).flat_map(|(_, _, container)| {
         let keys = container
@@ -17,9 +23,8 @@ pub fn secrets(pod: &Pod) -> impl Iterator<Item = &str> {
         keys.chain(container.env_from().iter().map(|source| source.secret_ref().name()))
     });
 
-    let pull = spec.image_pull_secrets().iter().map(|secret| secret.name());
     let projected = projections(spec).map(|source| source.secret().name());
-    pull.chain(from_containers)
+    from_containers
         .chain(spec.volumes().iter().flat_map(volume_secrets))
         .chain(projected)
         .filter(|name| !name.is_empty())

@@ -115,6 +115,7 @@ const PLUGINS: &[(&str, Entry)] = &[
     ("MutatingAdmissionPolicy", On(configurable!(MutatingPolicies))),
     ("MutatingAdmissionWebhook", On(configurable!(MutatingWebhooks))),
     ("ValidatingAdmissionPolicy", On(configurable!(ValidatingPolicies))),
+    ("AuthorizationConditionsEnforcer", On(plain!(NoOpPlugin("AuthorizationConditionsEnforcer")))),
     ("ValidatingAdmissionWebhook", On(configurable!(ValidatingWebhooks))),
     ("ResourceQuota", On(configurable!(ResourceQuota))),
     ("AlwaysDeny", Off(plain!(AlwaysDeny))),
@@ -182,7 +183,7 @@ mod tests {
         let every = |pick: fn(&Entry) -> bool| -> Vec<&str> {
             PLUGINS.iter().filter(|(_, entry)| pick(entry)).map(|(name, _)| *name).collect()
         };
-        assert_eq!(PLUGINS.len(), 41);
+        assert_eq!(PLUGINS.len(), 42);
         assert_eq!(names(&[], &[]).unwrap(), every(|e| matches!(e, On(_))));
 
         // These two cannot be constructed without configuration.

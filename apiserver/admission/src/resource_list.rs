@@ -106,21 +106,94 @@ fn with_overhead(mut total: ResourceList, spec: &PodSpec, field: Name) -> Resour
 /// Upstream: `PodRequests` and `PodLimits` with `UseStatusResources`.
 pub fn pod_total(pod: &Pod, field: Name, features: Features) -> ResourceList {
     let spec = pod.spec();
+    if features.has(Change::QUOTA_FOLLOWS_POD_LEVEL) {
+        return with_overhead(pod_level_total(pod, field), spec, field);
+    }
     if features.has(Change::RESIZE_CHARGED_BY_POD) {
-        return with_overhead(with_pod_level(largest_sum(pod, field), spec, field), spec, field);
+        return with_overhead(with_pod_level(largest_sum(pod, field, &ResourceList::new()), spec, field), spec, field);
     }
     pod_spec_total_with_overhead(effective_spec(pod, field).as_ref().map_or(spec, PodSpec::of), field)
 }
 
+/// Returns what the pod's claims take of its node's own resources.
+pub fn claimed(pod: &Pod, field: Name) -> ResourceList {
+    let mut entries = pod.status().extra_node_allocatable_resources().iter();
+    entries
+        .find(|entry| entry.container_name().is_empty())
+        .map(|total| parse(&total[field]))
+        .unwrap_or_default()
+}
+
+/// Like [`largest_sum`], but prefers the kubelet's report for the whole pod, and the pod's own size.
+fn pod_level_total(pod: &Pod, field: Name) -> ResourceList {
+    let status = pod.status();
+    let running = &status.resources()[field];
+    let allocated = if field == REQUESTS {
+        status.allocated_resources().raw()
+    } else {
+        running
+    };
+    // The kubelet's figures include the overhead, which the caller adds.
+    let mut reported = ResourceList::new();
+    for figures in [running, allocated] {
+        let mut figures = parse(figures);
+        for (name, overhead) in parse(pod.spec().overhead().raw()) {
+            figures
+                .entry(name)
+                .and_modify(|figure| *figure = (*figure - overhead).max(Quantity::ZERO));
+        }
+        raise_to_at_least(&mut reported, &figures);
+    }
+
+    let claimed = claimed(pod, field);
+    let mut total = if running.is_null() || allocated.is_null() {
+        largest_sum(pod, field, &claimed)
+    } else {
+        let mut total = requested_sum(pod, field, &claimed);
+        raise_to_at_least(&mut total, &reported);
+        total
+    };
+    if field == LIMITS {
+        total.retain(|name, _| is_limited(pod.spec(), name, !claimed.is_empty()));
+    }
+
+    let sizes = [REQUESTS, field].map(|list| parse(&pod.spec().resources()[list]));
+    if sizes.iter().flat_map(ResourceList::keys).any(|name| is_pod_level(name)) {
+        let [_, wanted] = sizes;
+        if !is_resize_infeasible(pod) || reported.is_empty() {
+            raise_to_at_least(&mut reported, &wanted);
+        }
+        total.extend(reported.into_iter().filter(|(name, _)| is_pod_level(name)));
+    }
+    total
+}
+
+/// Whether the sum of the containers' limits bounds the pod. Upstream: `omitPartiallySetCPUMemLimits`,
+/// `omitPartiallySetEphemeralStorageLimit`.
+fn is_limited(spec: &PodSpec, name: &str, has_claims: bool) -> bool {
+    let containers = spec.init_containers().iter().chain(spec.containers());
+    let mut limits = containers.map(|container| quantity(&container.resources()[LIMITS][name]));
+    match name {
+        "cpu" | "memory" => limits.all(|limit| limit.is_some_and(|limit| !limit.is_zero())),
+        "ephemeral-storage" if has_claims => limits.any(|limit| limit.is_some()),
+        _ => true,
+    }
+}
+
+fn requested_sum(pod: &Pod, field: Name, claimed: &ResourceList) -> ResourceList {
+    if is_resize_infeasible(pod) {
+        return ResourceList::new();
+    }
+    let mut total = aggregate(pod.spec(), field);
+    add(&mut total, claimed);
+    total
+}
+
 /// Returns the largest of the containers' sums: as requested, as running, and as the kubelet has allocated them.
 /// Upstream: `AggregateContainerRequests`, `AggregateContainerLimits`.
-fn largest_sum(pod: &Pod, field: Name) -> ResourceList {
+fn largest_sum(pod: &Pod, field: Name, claimed: &ResourceList) -> ResourceList {
     let is_infeasible = is_resize_infeasible(pod);
-    let mut total = if is_infeasible {
-        ResourceList::new()
-    } else {
-        aggregate(pod.spec(), field)
-    };
+    let mut total = requested_sum(pod, field, claimed);
 
     let statuses = pod
         .status()
@@ -154,7 +227,9 @@ fn largest_sum(pod: &Pod, field: Name) -> ResourceList {
 
     if field == REQUESTS {
         raise_to_at_least(&mut total, &sum(&|status| running(status).or_else(|| allocated(status))));
-        raise_to_at_least(&mut total, &sum(&allocated));
+        let mut allocated = sum(&allocated);
+        add(&mut allocated, claimed);
+        raise_to_at_least(&mut total, &allocated);
     } else {
         raise_to_at_least(&mut total, &sum(&running));
     }

@@ -287,7 +287,7 @@ impl<'a> Estimator<'a> {
             return Some(size);
         }
 
-        if is_scalar(self.type_of(node)) {
+        if is_scalar(self.type_of(node), self.dialect) {
             Some(SizeEstimate::exactly(1))
         } else {
             self.variable_of(node)?.size
@@ -361,10 +361,11 @@ fn literal_size(expr: &Expr) -> Option<SizeEstimate> {
 }
 
 /// Returns whether all values of a type have the same size.
-fn is_scalar(kind: &Ty) -> bool {
+fn is_scalar(kind: &Ty, dialect: Dialect) -> bool {
     match kind {
         Ty::Bool | Ty::Int | Ty::Uint | Ty::Double | Ty::Duration | Ty::Timestamp => true,
-        Ty::Optional(value) => is_scalar(value),
+        Ty::TypeOf(_) => dialect >= Dialect::V0_33,
+        Ty::Optional(value) => is_scalar(value, dialect),
         _ => false,
     }
 }

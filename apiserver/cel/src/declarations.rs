@@ -44,6 +44,8 @@ pub enum Cost {
     Elements,
     /// Like [`Cost::Elements`], but a target of another type is estimated as a list.
     Includes,
+    /// A constant cost, with a result of up to this many times the size of the target.
+    UrlPart(u8),
     ToBytes,
     ToString,
     Quote,
@@ -229,6 +231,7 @@ const FUNCTIONS: &[(&str, &str, Cost)] = &[
     ("family", "ip.() int", ONE),
     ("isGlobalUnicast isLinkLocalMulticast isLinkLocalUnicast isLoopback isUnspecified", "ip.() bool", ONE),
     ("masked", "cidr.() cidr", ONE),
+    ("isMask", "cidr.() bool", ONE),
     ("prefixLength", "cidr.() int", ONE),
     ("containsIP", "cidr.(string) bool", Cost::Within { network: false, text: true }),
     ("containsIP", "cidr.(ip) bool", Cost::Within { network: false, text: false }),
@@ -238,8 +241,9 @@ const FUNCTIONS: &[(&str, &str, Cost)] = &[
     // URLs, quantities, versions and formats.
     ("url", "(string) url", Cost::Copy),
     ("isURL", "(string) bool", ONE),
-    ("getScheme getHost getHostname getPort getEscapedPath", "url.() string", ONE),
-    ("getQuery", "url.() map(string, list(string))", ONE),
+    ("getScheme getHost getHostname getPort", "url.() string", Cost::UrlPart(1)),
+    ("getEscapedPath", "url.() string", Cost::UrlPart(3)),
+    ("getQuery", "url.() map(string, list(string))", Cost::UrlPart(1)),
     ("quantity", "(string) quantity", Cost::Traverse(1)),
     ("isQuantity", "(string) bool", Cost::Traverse(1)),
     ("add sub", "quantity.(quantity) quantity; quantity.(int) quantity", ONE),

@@ -8,14 +8,17 @@ use kuorum_schema::features::Features;
 pub enum Dialect {
     V0_26,
     V0_29,
+    V0_33,
 }
 
 impl Dialect {
-    pub const LATEST: Dialect = Dialect::V0_29;
+    pub const LATEST: Dialect = Dialect::V0_33;
 
     /// Returns the dialect of the release that is served.
     pub fn of(features: Features) -> Dialect {
-        if features.has(Change::CEL_GO_0_29) {
+        if features.has(Change::CEL_GO_0_33) {
+            Dialect::V0_33
+        } else if features.has(Change::CEL_GO_0_29) {
             Dialect::V0_29
         } else {
             Dialect::V0_26

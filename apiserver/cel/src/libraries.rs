@@ -22,9 +22,12 @@ impl Libraries {
         Libraries { dialect: Dialect::of(features), ..Libraries::ALL }
     }
 
-    /// Returns the libraries that `--min-compatibility-version` allows.
+    /// Returns the libraries that `--min-compatibility-version` allows. Its default is the release before the served
+    /// one, but not below the baseline: upstream's rule protects a downgrade, and only a restore lowers a version.
     pub fn for_new_expressions(features: Features) -> Libraries {
-        let functions = features.min_compatibility().unwrap_or(Libraries::default().functions);
+        let functions = features
+            .min_compatibility()
+            .unwrap_or(features.release().previous().max(Release::BASELINE));
         Libraries { functions, dialect: Dialect::of(features) }
     }
 
@@ -34,8 +37,7 @@ impl Libraries {
 }
 
 impl Default for Libraries {
-    /// Upstream's default for the latest release. It also holds while an earlier one is served, because upstream's
-    /// rule protects a downgrade, and only a restore lowers a cluster's version.
+    /// Upstream's default for the latest release.
     fn default() -> Libraries {
         Libraries { functions: Release::LATEST.previous(), ..Libraries::ALL }
     }
@@ -48,6 +50,7 @@ fn introduced_in(function: &str, extensions: Extensions) -> Option<Release> {
         "semver" | "isSemver" if !extensions.is_for_devices() => 33,
         "distinct" | "flatten" | "lists.range" | "reverse" | "slice" | "sort" | "@sortByAssociatedKeys" => 34,
         "includes" if !matches!(extensions, Extensions::ListAttributes(_)) => 37,
+        "isMask" => 38,
         _ => return None,
     };
     Some(Release::new(minor))

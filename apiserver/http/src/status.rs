@@ -53,9 +53,11 @@ pub struct Status {
 #[derive(Clone, Copy, Debug)]
 pub struct Advice(pub &'static str);
 
-/// The `metadata` of a Status. It is empty except for the continue token of an expired list.
+/// The `metadata` of a Status. It has the revision of a write, or the continue token of an expired list.
 #[derive(Clone, Debug, Default, Serialize)]
 struct Meta {
+    #[serde(rename = "resourceVersion", skip_serializing_if = "Option::is_none")]
+    resource_version: Option<String>,
     #[serde(rename = "continue", skip_serializing_if = "String::is_empty")]
     continue_token: String,
 }
@@ -101,8 +103,12 @@ fn is_zero_u32(v: &u32) -> bool {
 
 impl Status {
     /// Creates a `Status{status: Success}`, as returned by a delete.
-    pub fn success(details: Option<StatusDetails>) -> Self {
-        Status { details, ..Status::blank("Success") }
+    pub fn success(details: Option<StatusDetails>, revision: Option<u64>) -> Self {
+        let metadata = Meta {
+            resource_version: revision.map(|revision| revision.to_string()),
+            ..Meta::default()
+        };
+        Status { metadata, details, ..Status::blank("Success") }
     }
 
     fn blank(status: &'static str) -> Self {
@@ -283,6 +289,11 @@ impl ApiError {
     pub fn no_such_path() -> Self {
         Self::new(StatusCode::NOT_FOUND, "NotFound", "the server could not find the requested resource")
             .with_details(StatusDetails::default())
+    }
+
+    /// 404 for a path outside the built-in groups.
+    pub fn page_not_found() -> Self {
+        Self::new(StatusCode::NOT_FOUND, "NotFound", "404 page not found")
     }
 
     pub fn method_not_allowed() -> Self {

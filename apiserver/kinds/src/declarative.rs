@@ -2,7 +2,8 @@
 //! kind's hand-written validation.
 //!
 //! Upstream moves a hand-written rule to a tag in stages. An alpha tag has no effect on the response. A beta tag is
-//! enforced, and its error replaces the hand-written one. A stable tag has no hand-written twin.
+//! enforced, and its error replaces the hand-written one. A stable tag has no hand-written twin upstream, but keeps
+//! it here for the earlier releases.
 
 mod custom;
 mod formats;
@@ -30,8 +31,15 @@ pub fn validate(schema: &Schema, new: &Value, old: Option<&Value>, features: Fea
         return;
     }
 
-    let mut findings = Validator::run(schema, new, old, features);
+    let mut findings = Validator::run(schema, new, old, features, errors.is_empty());
     if !errors.is_empty() {
+        // A rule skips a field that is unchanged or immutable. So must a twin that upstream has deleted.
+        if old.is_some() {
+            findings
+                .covered
+                .extend(Validator::run(schema, new, None, features, false).promoted);
+        }
+
         // Upstream's filter also drops repetitions, such as those of a kind that validates an update twice.
         let mut seen = HashSet::new();
         errors.retain(|error| seen.insert(error.full_message()) && !findings.covered.contains(&Subject::of(error)));
@@ -55,17 +63,21 @@ pub fn apply_defaults(schema: &Schema, object: &mut Value) {
 #[derive(Default)]
 struct Findings {
     errors: Errors,
-    /// What beta rules have reported, and hand-written ones therefore need not.
+    /// What rules with a hand-written twin have reported, and the twins therefore need not.
     covered: HashSet<Subject>,
+    /// The part of `covered` for which upstream no longer has a twin.
+    promoted: HashSet<Subject>,
 }
 
 impl Findings {
     fn add(&mut self, stage: Stage, mut errors: Errors, features: Features) {
+        if matches!(stage, Stage::Promoted) {
+            self.promoted.extend(errors.iter().map(Subject::of));
+        }
         match stage {
-            Stage::Beta if features.enabled(Gate::DeclarativeValidationBeta) => {
-                self.covered.extend(errors.iter().map(Subject::of));
-            }
-            Stage::Alpha | Stage::Beta => return,
+            Stage::Alpha => return,
+            Stage::Beta if !features.enabled(Gate::DeclarativeValidationBeta) => return,
+            Stage::Beta | Stage::Promoted => self.covered.extend(errors.iter().map(Subject::of)),
             Stage::Stable => {}
         }
         self.errors.append(&mut errors);

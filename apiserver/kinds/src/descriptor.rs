@@ -256,6 +256,9 @@ impl ResourceDescriptor {
         if features.release() < self.deprecated_since {
             self.deprecation = None;
         }
+        if self.version.contains("alpha") && features.has(kuorum_schema::changes::Change::LASTING_ALPHA_VERSIONS) {
+            self.deprecation = self.deprecation.and_then(|warning| warning.split(", unavailable").next());
+        }
         self.release = features.release();
         self.defaults_image_volumes = features.enabled(Gate::ImageVolume);
         if let Some(adapt) = self.adapt {
@@ -311,8 +314,11 @@ impl ResourceDescriptor {
 }
 
 /// Marks a descriptor as deprecated from one minor release, and as removed in another. The warning begins with `$name`,
-/// such as `batch/v1beta1 CronJob`, and may name a successor.
+/// such as `batch/v1beta1 CronJob`, and may name a successor. With `kept`, the removal was announced and did not happen.
 macro_rules! deprecated_version {
+    (kept $($arguments:tt)*) => {
+        $crate::descriptor::ResourceDescriptor { until: None, ..$crate::descriptor::deprecated_version!($($arguments)*) }
+    };
     ($descriptor:expr, $name:literal, $since:literal, $removed:literal $(, $successor:literal)?) => {
         $crate::descriptor::ResourceDescriptor {
             until: Some(kuorum_schema::features::Release::new($removed - 1)),

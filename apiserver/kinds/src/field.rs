@@ -25,6 +25,8 @@ pub enum ErrorKind {
     Forbidden,
     TooLong,
     TooMany,
+    TooShort,
+    TooFew,
     InternalError,
     TypeInvalid,
 }
@@ -41,6 +43,8 @@ impl ErrorKind {
             ErrorKind::Forbidden => "FieldValueForbidden",
             ErrorKind::TooLong => "FieldValueTooLong",
             ErrorKind::TooMany => "FieldValueTooMany",
+            ErrorKind::TooShort => "FieldValueTooShort",
+            ErrorKind::TooFew => "FieldValueTooFew",
             ErrorKind::InternalError => "InternalError",
             ErrorKind::TypeInvalid => "FieldValueTypeInvalid",
         }
@@ -180,6 +184,21 @@ impl FieldError {
         )
     }
 
+    pub fn too_short(field: impl Into<String>, min: u64) -> Self {
+        let noun = if min == 1 { "character" } else { "characters" };
+        Self::with_summary(ErrorKind::TooShort, field, "Too short", &format!("must be at least {min} {noun}"))
+    }
+
+    pub fn too_few(field: impl Into<String>, actual: u64, min: u64) -> Self {
+        let noun = if min == 1 { "item" } else { "items" };
+        Self::with_summary(
+            ErrorKind::TooFew,
+            field,
+            &format!("Too few: {actual}"),
+            &format!("must have at least {min} {noun}"),
+        )
+    }
+
     /// Reports that validation itself failed.
     pub fn internal(field: impl Into<String>, detail: &str) -> Self {
         Self::with_summary(ErrorKind::InternalError, field, "Internal error", detail)
@@ -193,7 +212,12 @@ impl FieldError {
         } else {
             format!("{summary}: {detail}")
         };
-        FieldError { kind, field: field.into(), message, origin: Origin::Value }
+        let origin = if detail == "field is immutable" {
+            Origin::Change
+        } else {
+            Origin::Value
+        };
+        FieldError { kind, field: field.into(), message, origin }
     }
 }
 

@@ -14,6 +14,7 @@ pub mod wording;
 // Rules and helpers for values that many kinds have.
 pub mod conditions;
 mod declarative;
+mod delegation;
 mod diff;
 pub mod equality;
 mod internal;

@@ -21,7 +21,7 @@ pub fn deprecation_message(label: &str) -> Option<String> {
             return Some("deprecated since v1.22; use Taints and Tolerations instead".to_owned());
         }
         "node-role.kubernetes.io/master" => {
-            return Some("use \"node-role.kubernetes.io/control-plane\" instead".to_owned());
+            return Some("deprecated since v1.20; use \"node-role.kubernetes.io/control-plane\" instead".to_owned());
         }
         "beta.kubernetes.io/os" | "beta.kubernetes.io/arch" => "v1.14",
         _ => "v1.17",

@@ -95,6 +95,19 @@ impl Registry {
     ///
     /// As [`Registry::builtin`].
     pub fn build(features: Features, is_served: &dyn Fn(&ResourceDescriptor) -> bool) -> Result<Self, UnknownKind> {
+        Self::build_with(features, is_served, &|descriptor| descriptor)
+    }
+
+    /// Like [`Registry::build`], but `restrict` has the last word on each descriptor.
+    ///
+    /// # Errors
+    ///
+    /// As [`Registry::builtin`].
+    pub fn build_with(
+        features: Features,
+        is_served: &dyn Fn(&ResourceDescriptor) -> bool,
+        restrict: &dyn Fn(ResourceDescriptor) -> ResourceDescriptor,
+    ) -> Result<Self, UnknownKind> {
         let mut groups = Vec::<Group>::new();
         let mut disabled = Vec::new();
         for gv in GROUP_VERSIONS {
@@ -104,7 +117,7 @@ impl Registry {
                 let schema = catalog().kind_in(features.release(), group, version, kind);
                 let schema = schema.ok_or(UnknownKind(group, version, kind))?;
                 let kinds = if is_served(descriptor) { &mut served } else { &mut disabled };
-                kinds.push(Arc::new(Kind::new(descriptor.under(features), schema)));
+                kinds.push(Arc::new(Kind::new(restrict(descriptor.under(features)), schema)));
             }
 
             if served.is_empty() {

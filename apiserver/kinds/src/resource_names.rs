@@ -32,3 +32,13 @@ pub fn is_quota_resource(name: &str) -> bool {
 pub fn is_standard(name: &str) -> bool {
     name == "storage" || is_quota_resource(name)
 }
+
+/// Upstream: `IsLimitOnlyResource`.
+pub fn is_limit_only(name: &str) -> bool {
+    matches!(name, "swap" | "pids")
+}
+
+/// Returns whether a device may stand for some of a node's resource. Upstream: `IsNodeAllocatableResourceName`.
+pub fn is_node_allocatable(name: &str) -> bool {
+    matches!(name, "cpu" | "memory" | "ephemeral-storage") || name.starts_with("hugepages-")
+}

@@ -1,6 +1,6 @@
-//! The errors and warnings of the releases before [`Release::BASELINE`].
+//! The errors and warnings of earlier releases.
 //!
-//! Validation words its messages as the baseline does. Where an earlier release rejects the same objects in other
+//! Validation words its messages as the latest release does. Where an earlier release rejects the same objects in other
 //! words, a row here restores them, so that shared validators need not know the release. A rule that accepts other
 //! objects is a [`Change`](kuorum_schema::changes::Change) instead.
 
@@ -20,6 +20,12 @@ type ErrorRow = (u8, &'static str, &'static str, &'static str, Option<ErrorKind>
 /// Newest first, because a row applies to the result of those above it.
 #[rustfmt::skip]
 const ERRORS: &[ErrorRow] = &[
+    (38, "", r",`spec\.schedulingGates` .*while the pod has scheduling gates\)", "", None),
+    (38, "certificates.k8s.io", "Ed25519, ECDSA, RSA, and ML-DSA$", "Ed25519, ECDSA, and RSA", None),
+    (38, "resource.k8s.io", "(semver.org spec 2.0.0), with at most 18 digits in numbers$", "$1", None),
+    (38, "scheduling.k8s.io", "^value: .* field is immutable$", "value: Forbidden: may not be changed in an update.", Some(Forbidden)),
+    (38, "storage.k8s.io", r"^spec\.attachRequired:", "spec.attachedRequired:", None),
+    (38, "storage.k8s.io", "^storageClassName: Required value$", EMPTY_CLASS_NAME, Some(Invalid)),
     (36, "*", "when pod (`restartPolicy` is 'Never')$", "when $1", None),
     (36, "*", r"(restartPolicyRules|exitCodes\.values): Too many: .* at most ([0-9]+) items$", "$1: Too long: may not be more than $2 bytes", Some(TooLong)),
     (36, "*", r#"(values: "Restart"), "RestartAllContainers"$"#, "$1", None),
@@ -45,12 +51,17 @@ const ERRORS: &[ErrorRow] = &[
     (35, "resource.k8s.io", "a fully qualified name must be a domain and a name separated by a slash$", "must include a domain", None),
 ];
 
+const EMPTY_CLASS_NAME: &str = "storageClassName: Invalid value: \"\": a lowercase RFC 1123 subdomain must consist of \
+    lower case alphanumeric characters, '-' or '.', and must start and end with an alphanumeric character (e.g. \
+    'example.com', regex used for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')";
 const EMPTY_HANDLER: &str = "handler: Invalid value: \"\": a lowercase RFC 1123 label must consist of lower case \
     alphanumeric characters or '-', and must start and end with an alphanumeric character (e.g. 'my-name',  or \
     '123-abc', regex used for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?')";
 
 /// The minor release that changed a warning, a part of it, and what that was before, or `None` if the warning is new.
 const WARNINGS: &[(u8, &str, Option<&str>)] = &[
+    (38, "deprecated since v1.20; use \"node-role", Some("use \"node-role")),
+    (38, "an empty selector matches every device", None),
     (36, "\" is invalid: use ", Some("\" will be considered invalid in a future Kubernetes release: use ")),
     (36, "spec.externalIPs is deprecated", None),
     (36, ".static.k8s.io", None),
@@ -181,7 +192,8 @@ mod tests {
     #[test]
     fn a_row_applies_only_to_its_group_and_before_its_release() {
         let error = FieldError::invalid("provisioner", &"a".into(), "field is immutable");
-        let earlier = FieldError::forbidden("provisioner", "updates to provisioner are forbidden.");
+        let earlier =
+            FieldError::forbidden("provisioner", "updates to provisioner are forbidden.").with_origin(error.origin);
         assert_eq!(reworded(&error, "storage.k8s.io", 35), earlier);
         assert_eq!(reworded(&error, "storage.k8s.io", 36), error);
         assert_eq!(reworded(&error, "example.com", 35), error);

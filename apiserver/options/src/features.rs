@@ -35,10 +35,10 @@ impl FeatureGates {
         settings.map(parse).collect::<Result<_, String>>().map(FeatureGates)
     }
 
-    /// Returns the defaults of `release` with these settings. A gate whose requirement is off is turned off too.
-    pub fn apply(&self, release: Release) -> Features {
-        let requested = Gate::all().filter_map(|gate| Some((gate, self.requested(gate, release)?)));
-        let mut features = requested.fold(Features::defaults(release), |features, (gate, on)| features.with(gate, on));
+    /// Returns `defaults` with these settings. A gate whose requirement is off is turned off too.
+    pub fn apply(&self, defaults: Features) -> Features {
+        let requested = Gate::all().filter_map(|gate| Some((gate, self.requested(gate, defaults.release())?)));
+        let mut features = requested.fold(defaults, |features, (gate, on)| features.with(gate, on));
         loop {
             let unmet = Gate::all().filter(|gate| missing_requirement(*gate, features).is_some());
             let reduced = unmet.fold(features, |features, gate| features.with(gate, false));
@@ -51,7 +51,7 @@ impl FeatureGates {
 
     /// Explains each setting that does not do what it says, and each gate that is off because of another.
     pub fn warnings(&self, release: Release) -> Vec<String> {
-        let features = self.apply(release);
+        let features = self.apply(Features::defaults(release));
         let is_known = |name: &str| name.parse::<Gate>().is_ok() || STAGES.iter().any(|(all, _)| *all == name);
         let unknown = self
             .0
@@ -135,7 +135,7 @@ mod tests {
             ("AllBeta=true", false),
             ("CBORServingAndStorage=false,AllAlpha=true", false),
         ] {
-            let features = parse(settings).unwrap().apply(V1_36);
+            let features = parse(settings).unwrap().apply(Features::defaults(V1_36));
             assert_eq!(features.enabled(Gate::CBORServingAndStorage), expected, "{settings}");
         }
         let error = parse("CBORServingAndStorage").map(drop).unwrap_err().to_string();
@@ -160,14 +160,16 @@ mod tests {
         }
 
         for release in Release::all() {
-            let honoured = parse("CBORServingAndStorage=true,CRDValidationRatcheting=true").unwrap();
+            let honoured = parse("CBORServingAndStorage=true,NodeInclusionPolicyInPodTopologySpread=true").unwrap();
             assert_eq!(honoured.warnings(release), [""; 0]);
         }
     }
 
     #[test]
     fn a_gate_goes_off_with_its_requirement() {
-        let features = parse("ClusterTrustBundle=false").unwrap().apply(Release::LATEST);
+        let features = parse("ClusterTrustBundle=false")
+            .unwrap()
+            .apply(Features::defaults(Release::LATEST));
         assert!(!features.enabled(Gate::ClusterTrustBundleProjection));
     }
 }

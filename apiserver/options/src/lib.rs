@@ -225,6 +225,10 @@ pub struct Config {
     /// `group/version/resource`, `api/all`, `api/ga`, `api/beta` or `api/alpha`. Only GA versions are on by default.
     #[arg(long, value_delimiter = ',', help_heading = "APIs and features")]
     pub runtime_config: Vec<String>,
+    /// Comma-separated subresources of Pods that are not served.
+    #[arg(long, value_name = "NAMES", value_delimiter = ',', value_parser = runtime_config::OPTIONAL_POD_SUBRESOURCES)]
+    #[arg(help_heading = "APIs and features")]
+    pub disable_pod_subresources: Vec<String>,
     /// For each served beta resource, also serve the more stable versions that later Kubernetes releases add.
     #[arg(long, value_name = "BOOL", default_value_t = false, num_args = 0..=1, default_missing_value = "true", action = clap::ArgAction::Set)]
     #[arg(help_heading = "APIs and features")]
@@ -340,13 +344,15 @@ impl Config {
             .map_err(|reason| ConfigError::Invalid { flag: "runtime-config", reason })?;
         apis.serves_successors = self.emulation_forward_compatible;
         apis.serves_named_later_versions = self.runtime_config_emulation_forward_compatible;
+        apis.disabled_pod_subresources.clone_from(&self.disable_pod_subresources);
         Ok(apis)
     }
 
     /// Returns the gates under `release`. [`Config::validate`] rejects a list that cannot be parsed.
     pub fn features(&self, release: Release) -> Features {
-        let features = self.gates().unwrap_or_default().apply(release);
-        features.with_min_compatibility(self.min_compatibility(release).unwrap_or_default())
+        let defaults =
+            Features::defaults(release).with_min_compatibility(self.min_compatibility(release).unwrap_or_default());
+        self.gates().unwrap_or_default().apply(defaults)
     }
 
     /// Validates ranges, names and flags that depend on each other.

@@ -6,6 +6,7 @@ use kuorum_go_syntax::parse_bool;
 use kuorum_kinds::builtin::GROUP_VERSIONS;
 use kuorum_kinds::custom::compare_versions;
 use kuorum_kinds::descriptor::ResourceDescriptor;
+use kuorum_kinds::registry::{Registry, UnknownKind};
 use kuorum_schema::features::{Features, Release};
 
 const ALL: &str = "api/all";
@@ -13,6 +14,10 @@ const GA: &str = "api/ga";
 const BETA: &str = "api/beta";
 const ALPHA: &str = "api/alpha";
 const WILDCARDS: [&str; 4] = [ALL, GA, BETA, ALPHA];
+
+/// The subresources that Pods can be scheduled and run without.
+pub(crate) const OPTIONAL_POD_SUBRESOURCES: [&str; 9] =
+    ["attach", "dynamic", "ephemeralcontainers", "eviction", "exec", "log", "portforward", "proxy", "resize"];
 
 const FLOW_CONTROL: &str = "flowcontrol.apiserver.k8s.io/v1";
 
@@ -43,6 +48,8 @@ pub struct RuntimeConfig {
     pub(crate) serves_successors: bool,
     /// `--runtime-config-emulation-forward-compatible`.
     pub(crate) serves_named_later_versions: bool,
+    /// `--disable-pod-subresources`.
+    pub(crate) disabled_pod_subresources: Vec<String>,
 }
 
 impl RuntimeConfig {
@@ -63,6 +70,24 @@ impl RuntimeConfig {
             return Err("the server cannot run without namespaces: add api/v1/namespaces=true".to_owned());
         }
         Ok(config)
+    }
+
+    /// Builds the registry of what is served under `features`.
+    pub fn registry(&self, features: Features) -> Result<Registry, UnknownKind> {
+        Registry::build_with(features, &|descriptor| self.serves(descriptor, features), &|descriptor| {
+            self.without_disabled_subresources(descriptor)
+        })
+    }
+
+    fn without_disabled_subresources(&self, mut descriptor: ResourceDescriptor) -> ResourceDescriptor {
+        let disabled = &self.disabled_pod_subresources;
+        if (descriptor.group, descriptor.plural) == ("", "pods") && !disabled.is_empty() {
+            let mut served = descriptor.subresources.to_vec();
+            served.retain(|subresource| !disabled.iter().any(|name| name == subresource.name));
+            // A process builds one registry for each release that it serves.
+            descriptor.subresources = served.leak();
+        }
+        descriptor
     }
 
     /// Whether the resource is served in this version.

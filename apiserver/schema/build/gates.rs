@@ -60,12 +60,14 @@ fn row(cells: &[&str]) -> String {
 fn spec(cell: &str) -> String {
     let words: Vec<&str> = cell.split(' ').collect();
     let default = words.contains(&"on");
+    let irreversible = words.contains(&"on-if-irreversible");
     let locked = words.contains(&"locked");
     match words[0] {
         "-" => "None".to_owned(),
         stage => {
             let stage = stage.replace("GA", "Stable");
-            format!("Some(Spec {{ stage: Stage::{stage}, default: {default}, locked: {locked} }})")
+            let defaults = format!("default: {default}, on_if_irreversible: {irreversible}");
+            format!("Some(Spec {{ stage: Stage::{stage}, {defaults}, locked: {locked} }})")
         }
     }
 }

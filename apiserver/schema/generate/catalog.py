@@ -148,7 +148,7 @@ class Catalog:
         if base is None:
             token, _ = self.token(declared, declared.underlying)
             values = []
-            if "enum" in declared.markers:
+            if declared.markers.keys() & {"enum", "k8s:enum"}:
                 values = sorted(self.constants(declared))
             return ["N\t%s\t%s\t%s\t%s" % (definition, go_type, token, "|".join(values))]
         published = self.definitions.get(definition)

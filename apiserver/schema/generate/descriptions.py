@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
 """Writes ../catalog/descriptions.json from the source of the crate k8s-openapi, which has a module for each release.
+A release that the crate lacks gets the texts of the release before it, and those of descriptions.tsv.
 
 The table is `{release: {definition: {field: text}}}`, where the empty field is the type itself. The latest release has
 all of its texts, and each earlier one only those that differ from what the releases after it give.
@@ -8,7 +9,6 @@ all of its texts, and each earlier one only those that differ from what the rele
 import json
 import re
 import subprocess
-import sys
 from pathlib import Path
 
 from history import supported
@@ -63,18 +63,34 @@ def of_release(release: str) -> Texts:
     return texts
 
 
+def own() -> Texts:
+    texts: Texts = {}
+    for line in (HERE / "descriptions.tsv").read_text().splitlines():
+        if not line.startswith("#"):
+            name, versions, field, text = line.split("\t")
+            group, kind = name.split(".")
+            for version in versions.split(","):
+                texts.setdefault(f"io.k8s.api.{group}.{version}.{kind}", {})[field] = text
+    return texts
+
+
+def from_crate(source: Path, release: str) -> Texts:
+    module = source / f"v{release.replace('.', '_')}"
+    if module.is_dir():
+        return read(module)
+    texts = own()
+    overlay(texts, from_crate(source, supported()[supported().index(release) - 1]))
+    return texts
+
+
 def update() -> None:
     source = crate() / "src"
     table: dict[str, Texts] = {}
     later: Texts = {}
     for release in reversed(supported()):
-        module = source / f"v{release.replace('.', '_')}"
-        if not module.is_dir():
-            print(f"k8s-openapi has no descriptions of {release}", file=sys.stderr)
-            continue
         changes = {
             definition: {field: text for field, text in fields.items() if later.get(definition, {}).get(field) != text}
-            for definition, fields in read(module).items()
+            for definition, fields in from_crate(source, release).items()
         }
         table[release] = {definition: fields for definition, fields in changes.items() if fields}
         overlay(later, changes)

@@ -6,7 +6,8 @@ The first line names the columns, which are separated by tabs:
     kuorum    works: in both positions; elsewhere: the gate changes nothing that kuorum does or should do;
               always on, always off: only that position is built. This column is edited; a new gate is `always off`.
     requires  the gates that must be on if this one is, in the newest release that has it
-    1.36.2 …  the stage, the default, and `locked` if that cannot be changed; `-` if the release lacks the gate
+    1.36.2 …  the stage, the default, and `locked` if that cannot be changed; `-` if the release lacks the gate.
+              `on-if-irreversible` is off unless `--min-compatibility-version` names the release itself
 """
 
 import re
@@ -35,15 +36,14 @@ def minor(release: str) -> int:
 
 
 def cell(history: str, release: int) -> str:
-    """The last entry of a gate's history that applies to a server that can be rolled back by one release."""
+    """The last entry of a gate's history that applies to a release."""
     entries = [dict(SETTING.findall(line)) for line in history.splitlines()]
-    entries = [
-        e for e in entries if int(e.get("Version", 0)) <= release and int(e.get("MinCompatibilityVersion", 0)) < release
-    ]
+    entries = [entry for entry in entries if int(entry.get("Version", 0)) <= release]
     if not entries:
         return "-"
     last = entries[-1]
-    words = [last["PreRelease"], "on" if last["Default"] == "true" else "off"]
+    on = "on" if int(last.get("MinCompatibilityVersion", 0)) < release else "on-if-irreversible"
+    words = [last["PreRelease"], on if last["Default"] == "true" else "off"]
     return " ".join([*words, "locked"] if last.get("LockToDefault") == "true" else words)
 
 

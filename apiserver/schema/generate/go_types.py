@@ -51,7 +51,9 @@ def markers_of(comment):
 
 def read_package(root, path):
     package = Package(path)
-    folder = os.path.join(root, path)
+    # Since 1.38 the types of CRDs have a module of their own, and their definitions keep the old module's name.
+    moved = os.path.join(root, path.replace("apiextensions-apiserver/", "apiextensions-api/"))
+    folder = moved if os.path.isdir(moved) else os.path.join(root, path)
     for entry in sorted(os.listdir(folder)):
         if entry.endswith(".go") and not entry.endswith("_test.go") and not entry.startswith(("generated.", "zz_")):
             with open(os.path.join(folder, entry), encoding="utf-8") as source:

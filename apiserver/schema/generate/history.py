@@ -6,7 +6,7 @@ table adds to the notation of catalog.py:
 
     T ... in=span, N ... in=span     a type that not every release has
     F ... in=span                    a field that not every release of its type has
-    value@span                       likewise, a kind or an enum value
+    value@span                       likewise, a kind, an enum value, or the flag of an atomic struct
     E ... in=span                    how the field on the line before was declared in earlier releases
 
 A field keeps its gates (`gt=`) only if some release can turn them off. field_gates.tsv corrects upstream's markers.
@@ -18,6 +18,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from itertools import groupby
 from pathlib import Path
+from typing import TypeVar
 
 from gates import FIXED_COLUMNS, TABLE, minor
 
@@ -39,6 +40,7 @@ class Type:
 
 
 Types = dict[str, Type]
+Item = TypeVar("Item")
 
 
 def covers(span: str, release: str) -> bool:
@@ -77,6 +79,9 @@ def read(table: str, release: str) -> Types:
         is_present = covers(take(cells, "in"), release)
         if tag in SEPARATORS:
             items = [item.partition("@") for item in cells.pop().split(SEPARATORS[tag]) if item]
+            if tag == "T":
+                flag, _, of = cells[-1].partition("@")
+                cells[-1] = flag if covers(of, release) else ""
             current = Type([tag, name, *cells], [item for item, _, of in items if covers(of, release)], {}, {})
             if is_present:
                 types[name] = current
@@ -86,7 +91,7 @@ def read(table: str, release: str) -> Types:
     return types
 
 
-def union(orders: list[list[str]]) -> list[str]:
+def union(orders: list[list[Item]]) -> list[Item]:
     """The items of all lists, in an order that agrees with each. The last list wins where they disagree."""
     merged = list(orders[-1])
     for order in reversed(orders[:-1]):
@@ -108,6 +113,9 @@ def type_lines(
     versions: dict[str, Type], releases: list[str], gates_of: Callable[[str, str, str], str]
 ) -> list[list[str]]:
     among, head = list(versions), list(versions.values())[-1].head
+    atomic = [release for release in among if head[0] == "T" and versions[release].head[-1] == "a"]
+    if atomic and atomic != among:
+        head = [*head[:-1], f"a@{span(atomic, among)}"]
     listed = []
     for item in union([version.listed for version in versions.values()]):
         of = span([release for release in among if item in versions[release].listed], among)

@@ -19,7 +19,7 @@ HERE = Path(__file__).resolve().parent
 REPOSITORY = "https://github.com/kubernetes/kubernetes"
 STAGING = "staging/src/k8s.io"
 OPENAPI = Path("api/openapi-spec/swagger.json")
-MODULES = ["api", "apimachinery", "apiextensions-apiserver"]
+MODULES = ["api", "apimachinery", "apiextensions-api", "apiextensions-apiserver"]
 
 
 def run(*command: object) -> None:

@@ -169,4 +169,80 @@ impl Change {
     pub const CSI_NODE_STATUS: Self = Self(Release::new(37));
     /// The target of a Binding must be a valid node name.
     pub const BINDING_NODE_NAME: Self = Self(Release::new(37));
+    /// The name of a device's attribute or capacity has at most one slash, and so has a request for one.
+    pub const SINGLE_SLASH_IN_DEVICE_NAMES: Self = Self(Release::new(38));
+    /// The resources `swap` and `pids` have errors of their own, although their gates are off.
+    pub const LIMIT_ONLY_RESOURCES: Self = Self(Release::new(38));
+    /// A new ephemeral container may not have the name of a container that still has a status.
+    pub const UNREUSED_CONTAINER_NAMES: Self = Self(Release::new(38));
+    /// A resize needs no report from the node, may add or remove the size limit of a memory-backed volume, and reports
+    /// errors in sizes before any others.
+    pub const RESIZE_CHECKS_SIZES_FIRST: Self = Self(Release::new(38));
+    /// A change of a Node's pod CIDRs has one error, and their removal another.
+    pub const SINGLE_POD_CIDR_ERROR: Self = Self(Release::new(38));
+    /// An update of a ResourceQuota may keep an invalid quantity.
+    pub const QUOTA_VALUE_RATCHET: Self = Self(Release::new(38));
+    /// The error for a negative size of a volume or claim shows the quantity, and no longer its bytes.
+    pub const NEGATIVE_SIZE_AS_WRITTEN: Self = Self(Release::new(38));
+    /// The annotations by which a workload joins a Workload come in pairs, are immutable, and exclude `scheduling`, as
+    /// does a pod template's `schedulingGroup`.
+    pub const DELEGATION_ANNOTATIONS: Self = Self(Release::new(38));
+    /// A driver's storage may be reported as healthy or unknown.
+    pub const MORE_STORAGE_HEALTH_STATUSES: Self = Self(Release::new(38));
+    /// A PodCertificateRequest may be for an ML-DSA key, whatever the gate for the pod's volume says.
+    pub const ML_DSA_POD_CERTIFICATES: Self = Self(Release::new(38));
+    /// The path in an error about a PodCertificateRequest's condition has no dot before its index.
+    pub const POD_CERTIFICATE_CONDITION_PATHS: Self = Self(Release::new(38));
+    /// An update of a CertificateSigningRequest's metadata no longer validates its status again.
+    pub const UNCHECKED_CSR_ON_UPDATE: Self = Self(Release::new(38));
+    /// A ResourceSlice's devices and counter sets are validated as a whole, and only if their list changes. A device's
+    /// node selector has one term.
+    pub const SLICE_LIST_RATCHET: Self = Self(Release::new(38));
+    /// The numbers in a device's version attribute have at most 18 digits.
+    pub const SHORT_VERSION_NUMBERS: Self = Self(Release::new(38));
+    /// A device may stand for a node's ephemeral storage.
+    pub const NODE_ALLOCATABLE_STORAGE: Self = Self(Release::new(38));
+    /// The amount that a device consumes of a counter must be stated, and no longer defaults to zero.
+    pub const COUNTER_REQUIREMENTS: Self = Self(Release::new(38));
+    /// The status of a ResourcePoolStatusRequest may say that it waits for pools, and may change while it does.
+    pub const WAITING_FOR_POOLS: Self = Self(Release::new(38));
+    /// Pod groups and their templates have a `preemptionPolicy` without a gate or a default. Admission sets it.
+    pub const UNGATED_PREEMPTION_POLICY: Self = Self(Release::new(38));
+    /// Only a gang may be disrupted as a whole, the templates below a gang are gangs, and all templates of a Workload
+    /// have one preemption policy.
+    pub const CONSISTENT_POD_GROUPS: Self = Self(Release::new(38));
+    /// LimitRanger checks only the resources that an update changes, and leaves its
+    /// annotation as it was.
+    pub const LIMIT_RANGE_RATCHET: Self = Self(Release::new(38));
+    /// Quotas charge a pod's own size during a resize, and what its claims take of the node. They charge no limit that
+    /// a container lacks, and a pod's own size excuses the containers only for that resource.
+    pub const QUOTA_FOLLOWS_POD_LEVEL: Self = Self(Release::new(38));
+    /// A new CompositePodGroup gets a finalizer.
+    pub const COMPOSITE_GROUP_PROTECTION: Self = Self(Release::new(38));
+    /// A resized pod must fit its node only if its requests change.
+    pub const RESIZE_FITS_NEW_REQUESTS: Self = Self(Release::new(38));
+    /// The RuntimeClass plugin takes an empty class name or overhead for none.
+    pub const EMPTY_RUNTIME_SETTINGS: Self = Self(Release::new(38));
+    /// An account that enforces its mountable secrets does so for every reference, also in projected and CSI volumes.
+    pub const ALL_SECRETS_MOUNTABLE: Self = Self(Release::new(38));
+    /// An ImageReview lists the images of init containers first.
+    pub const INIT_IMAGES_REVIEWED_FIRST: Self = Self(Release::new(38));
+    /// A node that is authorized for a token's audience gets it even if a claim or driver of the pod cannot be found.
+    pub const AUDIENCE_DESPITE_LOOKUP: Self = Self(Release::new(38));
+    /// The response to a deletion, eviction or binding has the resourceVersion of its write, and so has that to an
+    /// update which removes the last finalizer.
+    pub const REVISION_OF_DELETION: Self = Self(Release::new(38));
+    /// The 404 for an unknown path is a `Status`, and no longer plain text.
+    pub const STATUS_FOR_UNKNOWN_PATHS: Self = Self(Release::new(38));
+    /// A get with a malformed resourceVersion is invalid, and no longer an internal error.
+    pub const INVALID_VERSION_IN_GET: Self = Self(Release::new(38));
+    /// A string, list or map of a custom resource that is below its minimum size has the reason "too short" or "too
+    /// few".
+    pub const CRD_MINIMUM_REASONS: Self = Self(Release::new(38));
+    /// A node declares its support for node-allocatable devices under another name.
+    pub const EXTRA_ALLOCATABLE_FEATURE: Self = Self(Release::new(38));
+    /// CEL is that of cel-go 0.33, and estimates that a part of a URL is no longer than the URL.
+    pub const CEL_GO_0_33: Self = Self(Release::new(38));
+    /// The warning for a deprecated alpha version no longer announces its removal.
+    pub const LASTING_ALPHA_VERSIONS: Self = Self(Release::new(38));
 }

@@ -133,6 +133,8 @@ impl fmt::Display for Stage {
 pub struct Spec {
     pub stage: Stage,
     pub default: bool,
+    /// The gate is on by default if `--min-compatibility-version` rules out a return to the release before.
+    pub on_if_irreversible: bool,
     /// The default cannot be changed.
     pub locked: bool,
 }
@@ -246,9 +248,16 @@ impl Features {
         self.min_compatibility
     }
 
+    /// Also turns on the gates whose default depends on it, so call this before [`Features::with`].
     #[must_use]
     pub fn with_min_compatibility(self, min_compatibility: Option<Release>) -> Features {
-        Features { min_compatibility, ..self }
+        let is_irreversible = min_compatibility == Some(self.release);
+        let follows =
+            |gate: &Gate| is_irreversible && gate.spec(self.release).is_some_and(|spec| spec.on_if_irreversible);
+        let features = Features { min_compatibility, ..self };
+        Gate::all()
+            .filter(follows)
+            .fold(features, |features, gate| features.with(gate, true))
     }
 
     #[inline]

@@ -317,27 +317,21 @@ impl fmt::Display for Quantity {
         }
 
         // Exponents are multiples of three, so 10^4 prints as 10k.
-        let mut exponent = self.scale.div_euclid(3) * 3;
-        if self.format != Format::DecimalExponent {
-            exponent = exponent.min(18);
-        }
+        let exponent = self.scale.div_euclid(3) * 3;
 
         let zeros = self.scale - exponent;
         write!(f, "{}", self.mantissa)?;
-        for _ in 0..zeros.min(MAX_PRINTED_ZEROS) {
+        for _ in 0..zeros {
             f.write_str("0")?;
         }
 
         match (self.format, exponent) {
             (_, 0) => Ok(()),
-            (Format::DecimalExponent, _) => write!(f, "e{exponent}"),
+            (Format::DecimalExponent, _) | (_, 19..) => write!(f, "e{exponent}"),
             _ => f.write_str(DECIMAL_SUFFIXES[((exponent - NANO) / 3) as usize]),
         }
     }
 }
-
-/// `1e1000000000` added to a decimal-suffix quantity must not print a gigabyte of zeros.
-const MAX_PRINTED_ZEROS: i32 = 1024;
 
 /// Suffixes of 10^-9, 10^-6 … 10^18.
 const DECIMAL_SUFFIXES: [&str; 10] = ["n", "u", "m", "", "k", "M", "G", "T", "P", "E"];

@@ -9,6 +9,7 @@ use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_state::census;
 use kuorum_apiserver_state::context::Request;
 use kuorum_apiserver_state::objects::store_error;
+use kuorum_apiserver_state::response::api_response::unknown_path;
 use kuorum_diagnostics::{Dimension, Window};
 use kuorum_encryption::census::Page;
 use kuorum_platform::profile::{self, Profile};
@@ -64,10 +65,10 @@ pub async fn dump_fairness(Path(table): Path<String>, request: Request) -> Handl
 pub async fn set_verbosity(request: Request, payload: Payload) -> Result<HandlerResponse, ApiError> {
     let options = &request.app.config.observability;
     if !options.profiling {
-        return Ok(HandlerResponse(respond::page_not_found()));
+        return unknown_path(request.app.features()).map(HandlerResponse);
     }
     let Some(set) = options.process.set_verbosity else {
-        return Ok(HandlerResponse(respond::page_not_found()));
+        return unknown_path(request.app.features()).map(HandlerResponse);
     };
 
     let reply = |code, text: String| Ok(HandlerResponse(respond::text(code, text + "\n")));

@@ -9,6 +9,7 @@ use kuorum_apiserver_state::app::health;
 use kuorum_apiserver_state::context::Request;
 use kuorum_apiserver_state::custom;
 use kuorum_apiserver_state::objects::wait_loaded;
+use kuorum_apiserver_state::response::api_response::unknown_path;
 use kuorum_discovery::{aggregated, encode, git_version, groups};
 use kuorum_schema::changes::Change;
 use kuorum_schema::features::{Features, Gate};
@@ -144,7 +145,7 @@ pub async fn group(request: Request) -> Result<HandlerResponse, ApiError> {
     let Some(body) = extended.or_else(|| served.documents.get(&served.registry, path)) else {
         return match path.strip_prefix("/apis/").and_then(|rest| rest.split('/').next()) {
             Some(name) if name.is_empty() || served.registry.group(name).is_none_or(|group| group.custom) => {
-                Ok(HandlerResponse(respond::page_not_found()))
+                unknown_path(request.app.features()).map(HandlerResponse)
             }
             _ => Err(ApiError::no_such_path()),
         };

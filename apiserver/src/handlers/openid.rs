@@ -6,6 +6,7 @@ use kuorum_apiserver_http::request::negotiate::Accept;
 use kuorum_apiserver_http::response::{HandlerResponse, respond};
 use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_state::context::Request;
+use kuorum_apiserver_state::response::api_response::unknown_path;
 use kuorum_auth::jwt::PublicKey;
 use kuorum_schema::bug::OrReportBug;
 use kuorum_schema::json;
@@ -41,7 +42,7 @@ fn publish(
     let keys = request.app.authenticator.service_account_keys.published();
     let issuer = request.app.config.service_account_issuer.first();
     let Some(issuer) = issuer.filter(|issuer| issuer.starts_with("https://") && !keys.is_empty()) else {
-        return Ok(HandlerResponse(respond::page_not_found()));
+        return unknown_path(request.app.features()).map(HandlerResponse);
     };
     if request.parts().method != Method::GET {
         return Err(ApiError::method_not_allowed());

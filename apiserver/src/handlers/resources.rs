@@ -11,12 +11,13 @@ use kuorum_apiserver_http::body::Payload;
 use kuorum_apiserver_http::request::info::{RequestInfo, verb_on_object};
 use kuorum_apiserver_http::request::negotiate::{Accept, Offer, Views};
 use kuorum_apiserver_http::request::target::Target;
-use kuorum_apiserver_http::response::{HandlerResponse, Response, respond};
+use kuorum_apiserver_http::response::{HandlerResponse, Response};
 use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_state::app::App;
 use kuorum_apiserver_state::context::{Request, ResourceRequest};
 use kuorum_apiserver_state::custom::{self, Freshness};
 use kuorum_apiserver_state::objects::wait_loaded;
+use kuorum_apiserver_state::response::api_response::unknown_path;
 use kuorum_kinds::descriptor::{Backend, Subresource};
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::Verb;
@@ -35,7 +36,7 @@ pub async fn serve(
     payload: Payload,
 ) -> Result<HandlerResponse, ApiError> {
     if !request.info().is_resource() {
-        return Ok(HandlerResponse(respond::page_not_found()));
+        return unknown_path(request.app.features()).map(HandlerResponse);
     }
 
     wait_loaded(&request).await?;
@@ -173,13 +174,13 @@ fn warn_of_deprecation(request: &Request, kind: &Kind) {
     }
 }
 
-/// Responds with 404: as a `Status` in a built-in group, otherwise in plain text.
+/// Responds with 404: with other words in a built-in group.
 fn respond_unknown_kind(app: &App, info: &RequestInfo<'_>) -> Result<Response, ApiError> {
     let built_in = app.kinds.load().registry.group(info.group).is_some_and(|group| !group.custom);
     if built_in {
         return Err(ApiError::no_such_path());
     }
-    Ok(respond::page_not_found())
+    unknown_path(app.features())
 }
 
 /// Responds to a path (`route` is `None`) or method that the kind does not support.
@@ -197,7 +198,7 @@ fn respond_unsupported(request: &Request, kind: &Kind, route: Option<Route>) -> 
     }
 
     if kind.is_unstructured() {
-        return custom::respond_unsupported(kind, info);
+        return custom::respond_unsupported(kind, info, request.app.features());
     }
 
     Err(match (route, &info.target) {

@@ -11,6 +11,7 @@ use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_state::app::App;
 use kuorum_apiserver_state::clock::{unix_now, unix_seconds};
 use kuorum_apiserver_state::context::Request;
+use kuorum_apiserver_state::response::api_response::unknown_path;
 use kuorum_discovery::{encode, git_version};
 use kuorum_schema::features::Gate;
 use kuorum_schema::time::Timestamp;
@@ -114,7 +115,7 @@ impl Page {
     /// Responds with `text` under a heading, or with an object that has `fields`.
     fn respond(&self, request: &Request, text: &str, mut fields: Value) -> Result<Response, ApiError> {
         if !request.app.features().enabled(self.gate) {
-            return Ok(respond::page_not_found());
+            return unknown_path(request.app.features());
         }
 
         let name = self.path.trim_start_matches('/');

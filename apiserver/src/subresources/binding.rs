@@ -111,8 +111,8 @@ async fn assign(
         admission: None,
         ..Write::new(request, admission, options, WriteIntent::Update)
     };
-    write.run(&decode).await?;
-    Ok(api_response::success(request, StatusCode::CREATED))
+    let written = write.run(&decode).await?;
+    Ok(api_response::success(request, StatusCode::CREATED, Some(written.revision)))
 }
 
 /// Returns the pod with its node assigned.

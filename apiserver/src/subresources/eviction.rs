@@ -67,19 +67,21 @@ pub async fn evict(request: &ResourceRequest<'_>, admission: &Chain, payload: Pa
     let objects = ObjectStorage::new(request)?;
     let observed = Observed::cached(&objects, objects.namespace(), request.info.name());
     let charged_uid = OnceLock::new();
-    retry(observed, |observed| attempt(&objects, observed, delete_options, &options, &charged_uid)).await?;
-    Ok(api_response::success(request, StatusCode::CREATED))
+    let revision =
+        retry(observed, |observed| attempt(&objects, observed, delete_options, &options, &charged_uid)).await?;
+    Ok(api_response::success(request, StatusCode::CREATED, Some(revision)))
 }
 
 /// Decrements the budget and sets the pod's condition in one transaction, and then deletes the pod. If another write
-/// comes in between, `charged_uid` keeps the next attempt from decrementing the budget again.
+/// comes in between, `charged_uid` keeps the next attempt from decrementing the budget again. Returns the
+/// revision of the last write.
 async fn attempt(
     objects: &ObjectStorage<'_>,
     observed: Observed<'_>,
     delete_options: &Value,
     options: &WriteOptions,
     charged_uid: &OnceLock<String>,
-) -> Result<(), AttemptError> {
+) -> Result<u64, AttemptError> {
     let request = objects.request;
     let pod = observed.existing().await?;
     let key = objects.key(request.info.name());
@@ -119,11 +121,11 @@ async fn attempt(
 
         // A pod that is terminating already may get nothing but the condition.
         if decision == DeleteDecision::Pending || decision == DeleteDecision::Mark(disrupted) {
-            return Ok(());
+            return Ok(revision);
         }
         transaction = Transaction::for_object(key, Some(revision));
     }
-    removal.execute(decision, transaction).await.map(drop)
+    removal.execute(decision, transaction).await.map(|result| result.revision)
 }
 
 /// Sets the pod's `DisruptionTarget` condition.

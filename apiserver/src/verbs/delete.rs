@@ -40,7 +40,7 @@ pub async fn delete(request: &ResourceRequest<'_>, admission: &Chain, payload: P
     let code = if accepted { StatusCode::ACCEPTED } else { StatusCode::OK };
     match removed.object {
         Some(json) => api_response::object(request, code, json),
-        None => Ok(api_response::deleted(request, request.info.name(), &removed.uid)),
+        None => Ok(api_response::deleted(request, request.info.name(), &removed.uid, Some(removed.revision))),
     }
 }
 
@@ -50,6 +50,8 @@ pub struct DeleteResult {
     pub object: Option<Bytes>,
     pub uid: String,
     pub still_exists: bool,
+    /// The revision of the last write, or else that of the object.
+    pub revision: u64,
 }
 
 /// Deletes an object, or marks it as being deleted.
@@ -141,20 +143,17 @@ impl DeleteAttempt<'_> {
         let current = self.current;
         let still_exists = !matches!(decision, DeleteDecision::Remove(_));
         let responds_with_object = still_exists || objects.request.kind.descriptor.return_deleted_object;
-        let object = match decision {
+        let (object, revision) = match decision {
             DeleteDecision::Pending => {
-                self.observed.confirm().await?;
-                Some(objects.current_response_json(current))
+                let revision = self.confirmed_revision().await?;
+                (Some(objects.current_response_json(current)), revision)
             }
-            DeleteDecision::Remove(None) if !responds_with_object => {
-                self.delete_key(transaction).await?;
-                None
-            }
+            DeleteDecision::Remove(None) if !responds_with_object => (None, self.delete_key(transaction).await?),
             DeleteDecision::Remove(None) => {
                 let encoded = objects.encode(&current.value).await?;
                 let revision = self.delete_key(transaction).await?;
                 let json = objects.response_json(&current.value, &encoded, revision).await;
-                Some(json.map_err(AttemptError::Final)?)
+                (Some(json.map_err(AttemptError::Final)?), revision)
             }
             DeleteDecision::Mark(marked) | DeleteDecision::Remove(Some(marked)) => {
                 let encoded = objects.encode_update(&marked, &current.object, None).await?;
@@ -165,7 +164,7 @@ impl DeleteAttempt<'_> {
                 };
 
                 let json = objects.response_json(&marked, &encoded, revision).await;
-                Some(json.map_err(AttemptError::Final)?)
+                (Some(json.map_err(AttemptError::Final)?), revision)
             }
         };
 
@@ -173,6 +172,7 @@ impl DeleteAttempt<'_> {
             object,
             uid: object_meta(&current.value).uid().to_owned(),
             still_exists,
+            revision,
         })
     }
 

@@ -86,7 +86,7 @@ pub async fn delete_collection(
 
     // The deleted objects do not fit into memory, so the response reads them again, unless they are compacted.
     if last_revision != first.revision() || first.revision() < request.app.store.compact_revision() {
-        return Ok(api_response::success(request, StatusCode::OK));
+        return Ok(api_response::success(request, StatusCode::OK, None));
     }
     response::with_all_pages(request, query, first)
 }

@@ -23,7 +23,7 @@ pub async fn find(objects: &ObjectStorage<'_>) -> Result<Arc<Object>, ApiError> 
         "" if request.fenced => {}
         "" => drop(objects.fence().await?),
         "0" => {}
-        text => version::wait_for_revision(request, version::parse(text)?).await?,
+        text => version::wait_for_revision(request, version::parse_for_get(request, text)?).await?,
     }
 
     let name = request.info.name();

@@ -15,9 +15,8 @@ use kuorum_apiserver_state::context::ResourceRequest;
 use kuorum_apiserver_state::objects::identity::ensure_namespace_matches;
 use kuorum_apiserver_state::response::api_response;
 use kuorum_kinds::metadata::{object_meta, object_meta_mut};
-use kuorum_schema::codec;
 use kuorum_schema::value::name::{METADATA, SPEC, STATUS};
-use kuorum_schema::{Value, json};
+use kuorum_schema::{Value, codec, gated, json};
 
 /// Admits a review, fills in its status and responds with it.
 pub async fn create(
@@ -28,6 +27,7 @@ pub async fn create(
 ) -> Result<Response, ApiError> {
     run_admission(request, admission, &mut review, dry_run).await?;
     reset_metadata(request, &mut review)?;
+    gated::drop_disabled(&mut review, &request.kind.schema, &Value::Null, request.app.features());
     let status = match request.kind.descriptor.kind {
         "SelfSubjectReview" => self_subject::status(request),
         "TokenReview" => token::status(request, &review).await?,

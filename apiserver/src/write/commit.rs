@@ -14,6 +14,7 @@ use kuorum_kinds::descriptor::Deletion;
 use kuorum_kinds::hooks::Written;
 use kuorum_kinds::metadata::{object_meta, object_meta_mut};
 use kuorum_schema::api::core_v1::Namespace;
+use kuorum_schema::changes::Change;
 use kuorum_schema::custom::{has_new_null, prune};
 use kuorum_schema::fields::{set_managed_fields, take_managed_fields};
 use kuorum_schema::value::name::{SPEC, STATUS};
@@ -53,10 +54,14 @@ impl<'a> Draft<'a> {
         transaction: Transaction,
     ) -> Result<WriteResult, AttemptError> {
         let encoded = self.objects.encode(&self.object).await?;
+        let mut revision = old.object.revision();
         if !self.write.options.dry_run {
-            removal::remove(self.objects, old, transaction).await?;
+            let deleted_at = removal::remove(self.objects, old, transaction).await?;
+            if self.write.request.app.features().has(Change::REVISION_OF_DELETION) {
+                revision = deleted_at;
+            }
         }
-        self.to_result(&encoded, old.object.revision()).await
+        self.to_result(&encoded, revision).await
     }
 
     /// Rejects a `resourceVersion` on create, and adds the CRD precondition for custom resources.
@@ -274,7 +279,7 @@ impl<'a> Draft<'a> {
             codec::encode(&object, &self.write.request.kind.schema, &mut out);
             json = out.into();
         }
-        Ok(WriteResult { json, code })
+        Ok(WriteResult { json, code, revision })
     }
 }
 

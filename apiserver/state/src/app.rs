@@ -161,7 +161,7 @@ impl ServedKinds {
     fn built_in(config: &Config, release: Release) -> Result<Self, AppError> {
         let apis = config.apis()?;
         let features = config.features(release);
-        let registry = Registry::build(features, &|descriptor| apis.serves(descriptor, features))?;
+        let registry = apis.registry(features)?;
         Ok(ServedKinds { documents: Documents::new(&registry, None), registry })
     }
 }

@@ -11,12 +11,13 @@ use std::sync::Arc;
 
 use kuorum_apiserver_http::request::info::RequestInfo;
 use kuorum_apiserver_http::request::target::Target;
-use kuorum_apiserver_http::response::{Response, respond};
+use kuorum_apiserver_http::response::Response;
 use kuorum_apiserver_http::status::ApiError;
 use kuorum_cache::Resource;
 use kuorum_kinds::descriptor::Scope;
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::Verb;
+use kuorum_schema::features::Features;
 use kuorum_schema::request::{Cause, Undecided};
 use tokio::time::Instant;
 
@@ -25,6 +26,7 @@ use crate::context::{Request, ResourceRequest};
 use crate::loopback::Loopback;
 use crate::objects::transaction::{PreconditionReason, Transaction};
 use crate::objects::{fence, wait_loaded};
+use crate::response::api_response::unknown_path;
 
 pub use serving::is_built_in;
 
@@ -258,13 +260,13 @@ pub fn check_not_terminating(request: &ResourceRequest<'_>, name: &str) -> Resul
 }
 
 /// Responds to a path or method that a custom kind does not support.
-pub fn respond_unsupported(kind: &Kind, info: &RequestInfo<'_>) -> Result<Response, ApiError> {
+pub fn respond_unsupported(kind: &Kind, info: &RequestInfo<'_>, features: Features) -> Result<Response, ApiError> {
     let descriptor = &kind.descriptor;
     let wrong_scope = (descriptor.scope == Scope::Namespaced) == info.namespace.is_empty();
     let all_namespaces = descriptor.scope == Scope::Namespaced && matches!(info.verb, Verb::List | Verb::Watch);
     let has_gap = matches!(info.target, Target::Malformed { subresource: "", .. });
     if has_gap || (wrong_scope && !all_namespaces) {
-        return Ok(respond::page_not_found());
+        return unknown_path(features);
     }
     if !info.subresource().is_empty() && descriptor.subresource(info.subresource()).is_none() {
         return Err(ApiError::not_found(descriptor.group, descriptor.plural, info.name()));

@@ -10,7 +10,7 @@ use rcgen::{CertificateParams, DnType, KeyPair};
 
 use crate::authentication::with_tokens;
 use crate::authorization::{as_user, grant, rule};
-use crate::harness::{CONFIG_MAPS, Server};
+use crate::harness::{CONFIG_MAPS, Server, last_unlocked};
 use crate::node_restriction::{as_kubelet, create_pod, restricted};
 use crate::paths::aggregated::{BASE, register};
 
@@ -19,6 +19,7 @@ const ACCOUNT: &str = "/api/v1/namespaces/default/serviceaccounts/bot";
 async fn server(gate: Gate, enabled: bool) -> Server {
     restricted(Config {
         feature_gates: vec![format!("{gate}={enabled}")],
+        emulated_version: Some(last_unlocked(gate)),
         ..with_tokens()
     })
     .await
@@ -84,7 +85,8 @@ async fn a_node_reads_service_accounts_only_for_a_feature_that_needs_them() {
             format!("KubeletServiceAccountTokenForCredentialProviders={credential_providers}"),
             format!("PodCertificateRequest={pod_certificates}"),
         ];
-        let server = restricted(Config { feature_gates, ..with_tokens() }).await;
+        let emulated_version = Some(last_unlocked(Gate::PodCertificateRequest));
+        let server = restricted(Config { feature_gates, emulated_version, ..with_tokens() }).await;
         create_pod(&server, "p", "n1", json!([])).await;
 
         // A consistent read waits until the node graph has the pod.

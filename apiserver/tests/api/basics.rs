@@ -162,7 +162,7 @@ async fn discovery_lists_served_resources() {
     let tag = first.headers["etag"].to_str().unwrap().to_owned();
     assert_eq!(first.json()["kind"], "APIGroupDiscoveryList");
     assert!(get_discovery(&tag).await.is(304).body.is_empty());
-    assert_eq!(server.get("/version").await.is(200).json()["minor"], "37");
+    assert_eq!(server.get("/version").await.is(200).json()["minor"], "38");
 }
 
 #[tokio::test]

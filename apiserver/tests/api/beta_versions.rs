@@ -13,10 +13,14 @@ const APPLY: &str = "application/apply-patch+yaml";
 pub const VERSIONS: [&str; 3] = ["v1beta1", "v1beta2", "v1"];
 const ADMISSION: &str = "/apis/admissionregistration.k8s.io";
 
+/// The last release that has all of [`VERSIONS`].
+pub const WITH_ALL_VERSIONS: Release = Release::new(37);
+
 pub fn with_betas() -> Config {
     let versions = ["resource.k8s.io/v1beta1", "resource.k8s.io/v1beta2", "admissionregistration.k8s.io/v1beta1"];
     Config {
         runtime_config: versions.map(|version| format!("{version}=true")).into(),
+        emulated_version: Some(WITH_ALL_VERSIONS),
         ..Config::default()
     }
 }

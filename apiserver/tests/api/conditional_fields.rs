@@ -48,9 +48,10 @@ fn leaves(schema: &Schema) -> Vec<Leaf<'_>> {
         match at.schema.node() {
             Node::List(list) => pending.push(Leaf { path: at.path + "[0]", schema: list.items(), ..at }),
             Node::Map(map) => pending.push(Leaf { path: at.path + "[k]", schema: map.values(), ..at }),
-            // The schema in a CRD and the templates of a Workload are recursive.
+            // The schema in a CRD, the templates of a Workload and a conditional decision are recursive.
             Node::Object(object) if object.name().ends_with("JSONSchemaProps") => {}
             Node::Object(_) if at.path.matches("compositePodGroupTemplates").count() > 1 => {}
+            Node::Object(_) if at.path.contains("conditionalDecision.union") => {}
             Node::Object(object) => pending.extend(object.fields().iter().map(|field| Leaf {
                 path: format!("{}.{}", at.path, field.name()).trim_start_matches('.').to_owned(),
                 fields: [&at.fields[..], &[field]].concat(),
@@ -199,8 +200,11 @@ fn every_new_enum_value_is_rejected_by_the_previous_release() {
                 {
                     checked += 1;
                     let accepts = |text: &str| is_stored(&kind, &sample, leaf, text.into(), features);
-                    // Upstream does not validate the tolerations of an allocation result in these releases.
+                    // Upstream does not validate the tolerations of an allocation result in these releases, nor the
+                    // status of a claim template in any.
                     let is_unvalidated = previous < Release::BASELINE && leaf.path.contains("results[0].tolerations");
+                    let is_unvalidated =
+                        is_unvalidated || leaf.path.starts_with("spec.volumeClaimTemplates[0].status.");
                     assert!(is_unvalidated || !accepts(value), "{}: {value}", leaf.path);
                 }
             }

@@ -1,19 +1,21 @@
 //! The feature gates of dynamic resource allocation, in both positions and in every API version.
 
 use kuorum_apiserver_options::Config;
-use kuorum_schema::features::{Gate, Release};
+use kuorum_schema::features::Gate;
 use kuorum_schema::{Value, json};
 
 use crate::authorization::{as_user_with_type, grant, rule};
-use crate::beta_versions::{VERSIONS, assert_invalid, claim, claims, object, slice, slices, with_betas};
-use crate::harness::{MERGE, Server};
+use crate::beta_versions::{
+    VERSIONS, WITH_ALL_VERSIONS, assert_invalid, claim, claims, object, slice, slices, with_betas,
+};
+use crate::harness::{MERGE, Server, last_unlocked};
 use crate::versions::join;
 
 const CLASSES: &str = "/apis/resource.k8s.io/v1/deviceclasses";
 
-/// Sets a gate in the latest release that does not lock it.
+/// Sets a gate in the latest release that does not lock it, and has every version.
 fn with_gate(gate: Gate, enabled: bool) -> Config {
-    let emulated_version = Release::all().rfind(|release| gate.spec(*release).is_some_and(|spec| !spec.locked));
+    let emulated_version = Some(last_unlocked(gate).min(WITH_ALL_VERSIONS));
     Config {
         emulated_version,
         feature_gates: vec![format!("{gate}={enabled}")],

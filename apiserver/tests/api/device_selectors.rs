@@ -4,8 +4,8 @@ use kuorum_kinds::hooks::Context;
 use kuorum_kinds::registry::Registry;
 use kuorum_schema::{Value, json};
 
+use crate::beta_versions::with_betas;
 use crate::harness::Server;
-use crate::samples::serving_every_kind;
 
 /// Returns a selector with this many nested loops over the 32 domains that a device can have.
 fn selectors(depth: usize) -> Value {
@@ -15,7 +15,7 @@ fn selectors(depth: usize) -> Value {
 
 #[tokio::test]
 async fn a_selector_over_the_cost_limit_is_rejected() {
-    let server = Server::with_config(serving_every_kind()).await;
+    let server = Server::with_config(with_betas()).await;
     for (version, depth, code) in ["v1", "v1beta2", "v1beta1"]
         .into_iter()
         .flat_map(|v| [(v, 3, 201), (v, 4, 422)])

@@ -7,6 +7,7 @@ use kuorum_kinds::kind::Kind;
 use kuorum_schema::features::{Features, Release};
 use kuorum_schema::{Node, Schema, Value, codec, json};
 
+use crate::beta_versions::WITH_ALL_VERSIONS;
 use crate::harness::Server;
 use crate::samples::stored_kinds;
 
@@ -146,11 +147,12 @@ fn the_generation_rises_for_a_pointer_and_for_no_other_empty_struct() {
         for place in places(&kind.schema).iter().filter(|place| place.path.starts_with("/spec/")) {
             let [mut new, old] = place.variants(kind, sample);
             let mut unchanged = old.clone();
+            let counts_as_sent = kind.descriptor.hooks.dropped_fields_bump_generation && new != old;
             kind.prepare_update(&mut unchanged, &old, &context(""));
             kind.prepare_update(&mut new, &old, &context(""));
 
             // Gates and defaults remove or set some pointers.
-            let is_changed = place.is_pointer && new["spec"] != unchanged["spec"];
+            let is_changed = place.is_pointer && (counts_as_sent || new["spec"] != unchanged["spec"]);
             let is_raised = new["metadata"]["generation"] != unchanged["metadata"]["generation"];
             raised += usize::from(is_raised);
             if is_raised != is_changed && unchanged["metadata"]["generation"].is_null() {
@@ -177,7 +179,7 @@ fn no_object_with_an_empty_struct_differs_from_its_stored_form() {
 
 #[test]
 fn conversion_to_the_storage_version_keeps_an_empty_struct() {
-    let kinds = stored_kinds(context("").features);
+    let kinds = stored_kinds(Features::defaults(WITH_ALL_VERSIONS));
     let is_beta =
         |kind: &Kind| kind.api_version == "resource.k8s.io/v1beta1" && kind.descriptor.kind == "ResourceClaim";
     let (kind, sample) = kinds.iter().find(|(kind, _)| is_beta(kind)).unwrap();

@@ -16,7 +16,7 @@ use kuorum_auth::authn::static_tokens::StaticTokens;
 use kuorum_cache::Store;
 use kuorum_cache_testing::InMemory;
 use kuorum_schema::Value;
-use kuorum_schema::features::Release;
+use kuorum_schema::features::{Gate, Release};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
@@ -236,6 +236,13 @@ pub fn emulating(release: Release) -> Config {
         emulated_version: Some(release),
         ..without_service_accounts()
     }
+}
+
+/// Returns the latest release in which `gate` can be turned on and off.
+pub fn last_unlocked(gate: Gate) -> Release {
+    Release::all()
+        .rfind(|release| gate.spec(*release).is_some_and(|spec| !spec.locked))
+        .unwrap()
 }
 
 pub const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";

@@ -1,11 +1,10 @@
 //! Both positions of the feature gates that concern all kinds.
 
 use kuorum_apiserver_options::Config;
-use kuorum_schema::features::Release;
 use kuorum_schema::json;
 
 use crate::admission_edge_cases::{ADMISSION, rule, store_unreadable, unreachable_webhook};
-use crate::harness::{CONFIG_MAPS, Server, config_map, emulating};
+use crate::harness::{CONFIG_MAPS, Server, config_map, emulating, last_unlocked};
 
 pub const STREAMED_LIST: &str =
     "watch=1&sendInitialEvents=true&resourceVersionMatch=NotOlderThan&allowWatchBookmarks=true";
@@ -13,7 +12,7 @@ pub const STREAMED_LIST: &str =
 pub fn with_gate(name: &str, enabled: bool) -> Config {
     Config {
         feature_gates: vec![format!("{name}={enabled}")],
-        ..emulating(Release::LATEST)
+        ..emulating(last_unlocked(name.parse().unwrap()))
     }
 }
 

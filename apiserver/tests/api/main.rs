@@ -67,6 +67,7 @@ mod read_defaults;
 mod reads;
 mod release_1_35;
 mod release_1_37_workloads;
+mod release_1_38;
 mod reports;
 mod response_memory;
 mod restarts;

@@ -4,13 +4,13 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use kuorum_apiserver_options::Config;
 use kuorum_cache::Txn;
-use kuorum_schema::features::Release;
+use kuorum_schema::features::{Gate, Release};
 use kuorum_schema::{Value, json};
 use rcgen::{CertificateParams, KeyPair, PublicKeyData, SigningKey};
 use time::format_description::well_known::Rfc3339;
 use time::{Duration, OffsetDateTime};
 
-use crate::harness::{MERGE, Server, TIMEOUT, TestResponse, without_service_accounts};
+use crate::harness::{MERGE, Server, TIMEOUT, TestResponse, emulating, last_unlocked, without_service_accounts};
 use crate::node_restriction::as_kubelet;
 use crate::trust_bundles::{as_user, ca, grant, rows};
 
@@ -406,7 +406,7 @@ async fn a_projection_is_dropped_while_the_gate_is_off() {
     let source = json!({"signerName": "example.com/web", "keyType": "ED25519", "keyPath": "key"});
     let turned_off = Config {
         feature_gates: vec!["PodCertificateRequest=false".to_owned()],
-        ..without_service_accounts()
+        ..emulating(last_unlocked(Gate::PodCertificateRequest))
     };
 
     for (config, is_kept, v1) in [

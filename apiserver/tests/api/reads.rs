@@ -129,7 +129,7 @@ async fn scale_table_has_its_own_columns() {
 
     let cells = scale["rows"][0]["cells"].as_array().expect("cells");
     assert_eq!(cells[..3], [json!("r"), json!(2), json!(0)]);
-    server.get(&format!("{path}/r/scale?resourceVersion=x")).await.is(500);
+    server.get(&format!("{path}/r/scale?resourceVersion=x")).await.is(422);
 }
 
 #[tokio::test]

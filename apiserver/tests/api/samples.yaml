@@ -249,9 +249,9 @@
     spec: {podGroupTemplates: [{name: workers, schedulingPolicy: {gang: {minCount: 2}}}]}
 - do: POST /apis/scheduling.k8s.io/v1beta1/namespaces/{ns}/podgroups
   body: {apiVersion: scheduling.k8s.io/v1beta1, kind: PodGroup, metadata: {name: workers}, spec: {schedulingPolicy: {gang: {minCount: 2}}}}
-- do: POST /apis/scheduling.k8s.io/v1alpha3/namespaces/{ns}/compositepodgroups
+- do: POST /apis/scheduling.k8s.io/v1beta1/namespaces/{ns}/compositepodgroups
   body:
-    apiVersion: scheduling.k8s.io/v1alpha3
+    apiVersion: scheduling.k8s.io/v1beta1
     kind: CompositePodGroup
     metadata: {name: all}
     spec: {workloadRef: {workloadName: training, templateName: all}, schedulingPolicy: {basic: {}}}

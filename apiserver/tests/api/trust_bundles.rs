@@ -115,7 +115,7 @@ async fn a_bundle_is_named_after_its_signer() {
         .await
         .is(422)
         .message();
-    assert!(message.contains(r#"spec.signerName: Invalid value: "": field is immutable"#), "{message}");
+    assert!(message.contains(r#"spec.signerName: Invalid value: null: field is immutable"#), "{message}");
 
     let signed = json!(["example.com:a:roots", "example.com/a"]);
     assert_eq!(rows(&server, BUNDLES).await, [signed.clone(), json!(["roots", "<none>"])]);

@@ -486,6 +486,7 @@ async fn the_min_compatibility_version_limits_new_expressions_but_not_stored_one
 
     // An empty value is the default.
     for (release, expression, accepting, refusing, reported) in [
+        (Release::new(38), "cidr('10.0.0.0/8').isMask()", "1.38", "", "37"),
         (V1_37, "[1].includes(1)", "1.37", "", "36"),
         (V1_34, "[2, 1].sort() == [1, 2]", "", "1.33", "33"),
         (V1_34, "isSemver('1.0.0')", "1.33", "1.32", "32"),

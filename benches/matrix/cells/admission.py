@@ -24,6 +24,7 @@ WITH_DEVICE = CONTAINER | {"resources": {"limits": {"example.com/device": "1"}}}
 OF_EVERY_POD = [
     "AlwaysAdmit",
     "AlwaysPullImages",
+    "AuthorizationConditionsEnforcer",
     "DefaultTolerationSeconds",
     "ImagePolicyWebhook",
     "LimitRanger",

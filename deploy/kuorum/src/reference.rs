@@ -217,7 +217,11 @@ fn feature_gates_page() -> String {
 fn gate_row(gate: Gate) -> String {
     let cell = |release| {
         let Some(spec) = gate.spec(release) else { return " |".to_owned() };
-        let default = if spec.default { "on" } else { "off" };
+        let default = match (spec.default, spec.on_if_irreversible) {
+            (true, _) => "on".to_owned(),
+            (false, true) => format!("off unless `--min-compatibility-version={release}`"),
+            (false, false) => "off".to_owned(),
+        };
         format!(" {}, {default}{} |", spec.stage, if spec.locked { ", locked" } else { "" })
     };
     let requires: Vec<_> = gate.requires().iter().map(|required| format!("`{required}`")).collect();

@@ -12,6 +12,7 @@
 mod error;
 pub mod expiry;
 mod host_name;
+mod ml_dsa;
 mod names;
 pub mod pem;
 mod policies;
@@ -38,6 +39,7 @@ pub mod tls;
 pub use certificate::{Purpose, Summary, check_syntax, summarize};
 pub use error::{Rfc3339Time, VerificationError};
 pub use identity::{Identity, IdentityError, identity};
+pub use ml_dsa::MlDsa;
 pub use path::VerifiedPath;
 pub use provider::{provider, select_groups};
 pub use request::{RequestError, request_key, verify_request};

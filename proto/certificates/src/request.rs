@@ -18,6 +18,8 @@ pub enum RequestError {
     Ecdsa,
     #[error("x509: Ed25519 verification failure")]
     Ed25519,
+    #[error("x509: ML-DSA verification failure: mldsa: invalid signature")]
+    MlDsa,
     /// The key or the algorithm is insecure or unknown.
     #[error(transparent)]
     Unverifiable(#[from] VerificationError),
@@ -39,6 +41,7 @@ pub fn verify_request(der: &[u8]) -> Result<(), RequestError> {
             }
             (VerificationError::BadSignature, SigningAlgorithm::Ecdsa(_)) => RequestError::Ecdsa,
             (VerificationError::BadSignature, SigningAlgorithm::Ed25519) => RequestError::Ed25519,
+            (VerificationError::BadSignature, SigningAlgorithm::MlDsa(_)) => RequestError::MlDsa,
             (error, _) => error.into(),
         })
 }

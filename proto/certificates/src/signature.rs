@@ -9,6 +9,7 @@ use x509_parser::signature_algorithm::RsaSsaPssParams;
 use x509_parser::x509::{AlgorithmIdentifier, SubjectPublicKeyInfo};
 
 use crate::error::VerificationError;
+use crate::ml_dsa::MlDsa;
 
 /// The supported RSA key sizes.
 const RSA_BITS_MIN: usize = 2048;
@@ -73,6 +74,7 @@ pub enum SigningAlgorithm {
     Pss(Hash),
     Ecdsa(Hash),
     Ed25519,
+    MlDsa(MlDsa),
 }
 
 impl SigningAlgorithm {
@@ -95,6 +97,7 @@ impl SigningAlgorithm {
         match id {
             oid::ED25519 => return Ok(SigningAlgorithm::Ed25519),
             oid::ECDSA_SHA1 => return Ok(SigningAlgorithm::Ecdsa(Hash::Sha1)),
+            _ if let Some(set) = MlDsa::from_oid(id) => return Ok(SigningAlgorithm::MlDsa(set)),
             _ => {}
         }
 
@@ -126,13 +129,14 @@ pub enum KeyType {
     P384,
     P521,
     Ed25519,
+    MlDsa(MlDsa),
 }
 
 /// A public key of a supported type.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PublicKey {
     pub kind: KeyType,
-    /// The key as encoded in the certificate: PKCS#1 for RSA, otherwise a curve point.
+    /// The key as encoded in the certificate: PKCS#1 for RSA, otherwise a curve point or an ML-DSA key.
     pub bytes: Vec<u8>,
 }
 
@@ -147,7 +151,7 @@ impl PublicKey {
                 oid::P521 => KeyType::P521,
                 _ => return None,
             },
-            _ => return None,
+            other => KeyType::MlDsa(MlDsa::from_oid(other)?),
         };
         Some(PublicKey { kind, bytes: info.subject_public_key.data.to_vec() })
     }
@@ -171,6 +175,7 @@ impl PublicKey {
             (KeyType::P521, SigningAlgorithm::Ecdsa(Hash::Sha384)) => &sig::ECDSA_P521_SHA384_ASN1,
             (KeyType::P521, SigningAlgorithm::Ecdsa(Hash::Sha512)) => &sig::ECDSA_P521_SHA512_ASN1,
             (KeyType::Ed25519, SigningAlgorithm::Ed25519) => &sig::ED25519,
+            (KeyType::MlDsa(key), SigningAlgorithm::MlDsa(set)) if key == set => set.verification(),
             (_, SigningAlgorithm::Pkcs1(Hash::Sha1)) => return Err(VerificationError::InsecureAlgorithm("SHA1-RSA")),
             (_, SigningAlgorithm::Ecdsa(Hash::Sha1)) => return Err(VerificationError::InsecureAlgorithm("ECDSA-SHA1")),
             _ => return Err(VerificationError::UnknownAlgorithm),
@@ -243,7 +248,7 @@ impl PublicKey {
             KeyType::P256 => &sig::ECDSA_P256_SHA256_ASN1,
             KeyType::P384 => &sig::ECDSA_P384_SHA256_ASN1,
             KeyType::P521 => &sig::ECDSA_P521_SHA256_ASN1,
-            KeyType::Rsa | KeyType::Ed25519 => return Err(VerificationError::UnknownAlgorithm),
+            KeyType::Rsa | KeyType::Ed25519 | KeyType::MlDsa(_) => return Err(VerificationError::UnknownAlgorithm),
         };
 
         let zeros = [0; digest::SHA256_OUTPUT_LEN - digest::SHA1_OUTPUT_LEN];
@@ -267,6 +272,9 @@ impl PublicKey {
             SignatureScheme::ECDSA_NISTP384_SHA384 => (SigningAlgorithm::Ecdsa(Hash::Sha384), Some(KeyType::P384)),
             SignatureScheme::ECDSA_NISTP521_SHA512 => (SigningAlgorithm::Ecdsa(Hash::Sha512), Some(KeyType::P521)),
             SignatureScheme::ED25519 => (SigningAlgorithm::Ed25519, None),
+            SignatureScheme::ML_DSA_44 if tls13 => (SigningAlgorithm::MlDsa(MlDsa::Set44), None),
+            SignatureScheme::ML_DSA_65 if tls13 => (SigningAlgorithm::MlDsa(MlDsa::Set65), None),
+            SignatureScheme::ML_DSA_87 if tls13 => (SigningAlgorithm::MlDsa(MlDsa::Set87), None),
             SignatureScheme::RSA_PSS_SHA256 => (SigningAlgorithm::Pss(Hash::Sha256), None),
             SignatureScheme::RSA_PSS_SHA384 => (SigningAlgorithm::Pss(Hash::Sha384), None),
             SignatureScheme::RSA_PSS_SHA512 => (SigningAlgorithm::Pss(Hash::Sha512), None),
@@ -283,7 +291,7 @@ impl PublicKey {
 }
 
 /// The schemes that [`PublicKey::verify_handshake`] supports, in order of preference.
-pub const SCHEMES: [SignatureScheme; 10] = [
+pub const SCHEMES: [SignatureScheme; 13] = [
     SignatureScheme::ECDSA_NISTP384_SHA384,
     SignatureScheme::ECDSA_NISTP256_SHA256,
     SignatureScheme::ED25519,
@@ -294,4 +302,7 @@ pub const SCHEMES: [SignatureScheme; 10] = [
     SignatureScheme::RSA_PKCS1_SHA512,
     SignatureScheme::RSA_PKCS1_SHA384,
     SignatureScheme::RSA_PKCS1_SHA256,
+    SignatureScheme::ML_DSA_44,
+    SignatureScheme::ML_DSA_65,
+    SignatureScheme::ML_DSA_87,
 ];

@@ -6,7 +6,7 @@ use x509_parser::x509::SubjectPublicKeyInfo;
 
 use crate::signature::{Hash, KeyType, PublicKey, SigningAlgorithm, UNCOMPRESSED, oid};
 
-/// An Ed25519, RSA, P-256, P-384 or P-521 key.
+/// An Ed25519, RSA, P-256, P-384, P-521 or ML-DSA key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SubjectKey(pub(crate) PublicKey);
 
@@ -46,6 +46,7 @@ impl SubjectKey {
             KeyType::Rsa => key.rsa_bits().is_some(),
             KeyType::P256 | KeyType::P384 | KeyType::P521 => key.bytes.first() == Some(&UNCOMPRESSED),
             KeyType::Ed25519 => key.bytes.len() == 32,
+            KeyType::MlDsa(set) => key.bytes.len() == set.signing().public_key_len(),
         };
         if is_well_formed {
             Ok(SubjectKey(key))
@@ -59,10 +60,15 @@ impl SubjectKey {
         self.0.rsa_bits()
     }
 
-    /// Whether `proof` is this key's signature of `message`: Ed25519, or ECDSA or RSA-PSS over SHA-256.
+    pub fn is_ml_dsa(&self) -> bool {
+        matches!(self.0.kind, KeyType::MlDsa(_))
+    }
+
+    /// Whether `proof` is this key's signature of `message`: Ed25519, ML-DSA, or ECDSA or RSA-PSS over SHA-256.
     pub fn is_proven_by(&self, message: &[u8], proof: &[u8]) -> bool {
         let algorithm = match self.0.kind {
             KeyType::Ed25519 => SigningAlgorithm::Ed25519,
+            KeyType::MlDsa(set) => SigningAlgorithm::MlDsa(set),
             KeyType::P256 | KeyType::P384 | KeyType::P521 => SigningAlgorithm::Ecdsa(Hash::Sha256),
             // Go signs with the longest salt that fits, or on request with one as long as the digest.
             KeyType::Rsa => {

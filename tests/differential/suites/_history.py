@@ -55,6 +55,9 @@ class History:
     def __init__(self, pair: Pair, rng: Random) -> None:
         self.pair, self.rng, self.sample = pair, rng, rng.choice(NAMESPACED)
         self.collection = self.sample.collection(NAMESPACE)
+        if self.sample.kind == "Event":
+            # Under load, the reference's repair loop reports the Services of earlier cases.
+            pair.prepare(Request("DELETE", self.collection))
         # Only a server with the gate ShardedListAndWatch reads the selector.
         self.is_sharded = not pair.reference.get(f"{self.collection}?shardSelector=x").ok
         self.versions: dict[Server, list[int]] = {server: [] for server in pair.servers}

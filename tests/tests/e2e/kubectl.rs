@@ -119,7 +119,7 @@ fn discovery(k: &Kubectl) -> Result<()> {
     ensure!(
         version["serverVersion"]["minor"]
             .as_str()
-            .is_some_and(|minor| minor.starts_with("37")),
+            .is_some_and(|minor| minor.starts_with("38")),
         "{version}"
     );
 
@@ -514,7 +514,7 @@ fn custom_resources(k: &Kubectl) -> Result<()> {
 
     // kubectl's discovery cache may still list the kind.
     let gone = k.fails(&["get", "cert"])?;
-    ensure!(gone.contains("doesn't have a resource type") || gone.contains("could not find the requested"), "{gone}");
+    ensure!(gone.contains("doesn't have a resource type") || gone.contains("404 page not found"), "{gone}");
     Ok(())
 }
 

@@ -15,6 +15,7 @@ use kuorum_platform::backoff::RetryPolicy;
 use kuorum_platform::problems::Severity;
 use kuorum_platform::ttl_cache::TtlCache;
 use kuorum_schema::api::core_v1::{Pod, PodSpec};
+use kuorum_schema::changes::Change;
 use kuorum_schema::request::{Dependency, GuardError};
 use kuorum_schema::value::Name;
 use kuorum_schema::{Map, Value, json};
@@ -181,6 +182,9 @@ impl Plugin for ImagePolicyWebhook {
         }
 
         let lists: &[Name] = match review.subresource {
+            "" if review.request.app.features().has(Change::INIT_IMAGES_REVIEWED_FIRST) => {
+                &[PodSpec::INIT_CONTAINERS, PodSpec::CONTAINERS]
+            }
             "" => &[PodSpec::CONTAINERS, PodSpec::INIT_CONTAINERS],
             "ephemeralcontainers" => &[PodSpec::EPHEMERAL_CONTAINERS],
             _ => return None,

@@ -7,9 +7,11 @@ use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_state::objects::fence;
 use kuorum_kinds::metadata::{object_meta, object_meta_mut};
 use kuorum_kinds::pod_template::container_list_mut;
+use kuorum_kinds::pod_template::containers_by_name;
 use kuorum_platform::ttl_cache::TtlCache;
 use kuorum_schema::Value;
-use kuorum_schema::api::core_v1::{LimitRange, LimitRangeItem, PersistentVolumeClaim, Pod, PodSpec};
+use kuorum_schema::api::core_v1::{Container, LimitRange, LimitRangeItem, PersistentVolumeClaim, Pod, PodSpec};
+use kuorum_schema::changes::Change;
 use kuorum_schema::quantity::Quantity;
 use kuorum_schema::value::Name;
 
@@ -80,6 +82,9 @@ impl Plugin for LimitRanger {
 
             let pod = Pod::of_mut(object);
             ranges.iter().for_each(|range| set_defaults(pod, LimitRange::of(range)));
+            if let Some(old) = old.filter(|_| review.request.app.features().has(Change::LIMIT_RANGE_RATCHET)) {
+                restore_annotation(review, pod, Pod::of(old));
+            }
             // Pod-level requests follow from those of the containers. kube-apiserver sets them on reading.
             if pod.spec().resources().is_object() {
                 review.kind.default(pod);
@@ -100,12 +105,17 @@ impl Plugin for LimitRanger {
 
         let object = object?;
         let is_pod = review.is_kind("", "Pod");
+        let old = old.filter(|_| review.request.app.features().has(Change::LIMIT_RANGE_RATCHET));
         check_with_fresh_retry(review.request, move || {
             for range in LIMIT_RANGES.list_in::<Value>(review.request, review.namespace)? {
                 let errors = if is_pod {
-                    validate_pod(Pod::of(object), LimitRange::of(&range))
+                    validate_pod(Pod::of(object), old.map(Pod::of), LimitRange::of(&range))
                 } else {
-                    validate_claim(PersistentVolumeClaim::of(object), LimitRange::of(&range))
+                    validate_claim(
+                        PersistentVolumeClaim::of(object),
+                        old.map(PersistentVolumeClaim::of),
+                        LimitRange::of(&range),
+                    )
                 };
                 if !errors.is_empty() {
                     return Err(review.forbidden(aggregate(&errors)));
@@ -169,6 +179,25 @@ fn set_defaults(pod: &mut Pod, range: &LimitRange) {
         .insert(ANNOTATION, format!("LimitRanger plugin set: {}", notes.join("; ")));
 }
 
+/// A resize cannot change annotations, so the audit log says what it has defaulted. Upstream: `preserveLimitAnnotation`.
+fn restore_annotation(review: &Review<'_>, pod: &mut Pod, old: &Pod) {
+    let stored = old.metadata().annotations().get(ANNOTATION);
+    let Some(note) = pod
+        .metadata()
+        .annotations()
+        .get(ANNOTATION)
+        .filter(|note| Some(*note) != stored)
+    else {
+        return;
+    };
+    review.annotate("limitranger.admission.k8s.io/limit-ranger", note);
+    let annotations = object_meta_mut(pod).annotations_mut();
+    match stored {
+        Some(stored) => annotations.insert(ANNOTATION, stored),
+        None => drop(annotations.remove_key(ANNOTATION)),
+    }
+}
+
 /// Adds the defaults that are missing from a resource list and returns their names.
 fn fill_missing<'a>(resources: &mut Value, list: Name, defaults: &'a ResourceList) -> Vec<&'a str> {
     let mut missing = Vec::new();
@@ -181,59 +210,89 @@ fn fill_missing<'a>(resources: &mut Value, list: Name, defaults: &'a ResourceLis
     missing
 }
 
-/// Validates a pod and its containers against a LimitRange. Upstream: `PodValidateLimitFunc`.
-fn validate_pod(pod: &Pod, range: &LimitRange) -> Vec<String> {
+/// The requests and limits of a pod or container.
+struct Sizes {
+    requests: ResourceList,
+    limits: ResourceList,
+}
+
+impl Sizes {
+    fn of_container(container: &Container) -> Self {
+        let [requests, limits] =
+            [REQUESTS, LIMITS].map(|list| resource_list::parse(container.resources().member(list)));
+        Sizes { requests, limits }
+    }
+
+    fn of_pod(pod: &Pod) -> Self {
+        let [requests, limits] = [REQUESTS, LIMITS].map(|list| resource_list::pod_spec_total(pod.spec(), list));
+        Sizes { requests, limits }
+    }
+
+    fn get(&self, name: &str) -> [Option<&Quantity>; 2] {
+        [self.requests.get(name), self.limits.get(name)]
+    }
+}
+
+/// Validates a pod and its containers against a LimitRange, except where they are as in `old`. Upstream:
+/// `PodValidateLimitFunc`.
+fn validate_pod(pod: &Pod, old: Option<&Pod>, range: &LimitRange) -> Vec<String> {
     let mut errors = Vec::new();
     for limit in range.spec().limits() {
         match limit.r#type() {
-            kind @ "Container" => {
+            "Container" => {
+                let lists = [PodSpec::CONTAINERS, PodSpec::INIT_CONTAINERS];
+                let stored = old.map(|old| containers_by_name(old.spec(), &lists)).unwrap_or_default();
                 for container in pod.spec().containers().iter().chain(pod.spec().init_containers()) {
-                    let quantities = |field| resource_list::parse(container.resources().member(field));
-                    validate_limit(limit, kind, &quantities(REQUESTS), &quantities(LIMITS), &mut errors);
+                    let old = stored.get(container.name()).copied().map(Sizes::of_container);
+                    validate_limit(limit, &Sizes::of_container(container), old, &mut errors);
                 }
             }
-            kind @ "Pod" => {
-                let quantities = |field| resource_list::pod_spec_total(pod.spec(), field);
-                validate_limit(limit, kind, &quantities(REQUESTS), &quantities(LIMITS), &mut errors);
-            }
+            "Pod" => validate_limit(limit, &Sizes::of_pod(pod), old.map(Sizes::of_pod), &mut errors),
             _ => {}
         }
     }
     errors
 }
 
-fn validate_limit(
-    limit: &LimitRangeItem,
-    kind: &str,
-    requests: &ResourceList,
-    limits: &ResourceList,
-    errors: &mut Vec<String>,
-) {
-    let bounds = |field| resource_list::parse(limit.member(field));
-    for (name, bound) in bounds(LimitRangeItem::MIN) {
-        errors.extend(min_constraint(kind, &name, bound, requests.get(&name), limits.get(&name)));
-    }
-    for (name, bound) in bounds(LimitRangeItem::MAX) {
-        errors.extend(max_constraint(kind, &name, bound, requests.get(&name), limits.get(&name)));
-    }
-    for (name, bound) in bounds(LimitRangeItem::MAX_LIMIT_REQUEST_RATIO) {
-        errors.extend(ratio_constraint(kind, &name, bound, requests.get(&name), limits.get(&name)));
+fn validate_limit(limit: &LimitRangeItem, sizes: &Sizes, old: Option<Sizes>, errors: &mut Vec<String>) {
+    type Constraint = fn(&str, &str, Quantity, Option<&Quantity>, Option<&Quantity>) -> Option<String>;
+    let constraints: [(Name, Constraint); 3] = [
+        (LimitRangeItem::MIN, min_constraint),
+        (LimitRangeItem::MAX, max_constraint),
+        (LimitRangeItem::MAX_LIMIT_REQUEST_RATIO, ratio_constraint),
+    ];
+    for (field, constraint) in constraints {
+        for (name, bound) in resource_list::parse(limit.member(field)) {
+            let current @ [request, maximum] = sizes.get(&name);
+            if old.as_ref().is_none_or(|old| old.get(&name) != current) {
+                errors.extend(constraint(limit.r#type(), &name, bound, request, maximum));
+            }
+        }
     }
 }
 
 /// Validates a PVC's request against both bounds, since a PVC has no limits. Upstream:
 /// `PersistentVolumeClaimValidateLimitFunc`.
-fn validate_claim(claim: &PersistentVolumeClaim, range: &LimitRange) -> Vec<String> {
+fn validate_claim(
+    claim: &PersistentVolumeClaim,
+    old: Option<&PersistentVolumeClaim>,
+    range: &LimitRange,
+) -> Vec<String> {
     const KIND: &str = "PersistentVolumeClaim";
     let requests = resource_list::parse(claim.spec().resources().requests().raw());
+    let stored = old
+        .map(|old| resource_list::parse(old.spec().resources().requests().raw()))
+        .unwrap_or_default();
+    let is_changed =
+        |(name, _): &(String, Quantity)| stored.get(name).is_none_or(|stored| requests.get(name) != Some(stored));
     let mut errors = Vec::new();
 
     for limit in limits(range, KIND) {
-        for (name, bound) in resource_list::parse(limit.min().raw()) {
+        for (name, bound) in resource_list::parse(limit.min().raw()).into_iter().filter(is_changed) {
             errors.extend(min_constraint(KIND, &name, bound, requests.get(&name), None));
         }
 
-        for (name, bound) in resource_list::parse(limit.max().raw()) {
+        for (name, bound) in resource_list::parse(limit.max().raw()).into_iter().filter(is_changed) {
             let prefix = format!("maximum {name} usage per {KIND} is {bound}");
             match requests.get(&name) {
                 None => errors.push(format!("{prefix}.  No request is specified")),
@@ -385,7 +444,7 @@ mod tests {
 
         for (resources, expected) in cases {
             assert_eq!(
-                validate_pod(Pod::of(&pod(resources.clone())), LimitRange::of(&range(json!([bounds])))),
+                validate_pod(Pod::of(&pod(resources.clone())), None, LimitRange::of(&range(json!([bounds])))),
                 expected,
                 "{resources}"
             );
@@ -398,17 +457,17 @@ mod tests {
         let range = range(json!([{"type": "Pod", "max": {"cpu": "3"}}]));
         let two = json!({"spec": {"containers": [{"resources": cpu("2")}, {"resources": cpu("2")}]}});
         assert_eq!(
-            validate_pod(Pod::of(&two), LimitRange::of(&range)),
+            validate_pod(Pod::of(&two), None, LimitRange::of(&range)),
             ["maximum cpu usage per Pod is 3, but limit is 4"]
         );
 
         let with_init_container =
             json!({"spec": {"containers": [{"resources": cpu("2")}], "initContainers": [{"resources": cpu("2")}]}});
-        assert!(validate_pod(Pod::of(&with_init_container), LimitRange::of(&range)).is_empty());
+        assert!(validate_pod(Pod::of(&with_init_container), None, LimitRange::of(&range)).is_empty());
 
         let pod_level = json!({"spec": {"resources": cpu("4"), "containers": [{"resources": cpu("1")}]}});
         assert_eq!(
-            validate_pod(Pod::of(&pod_level), LimitRange::of(&range)),
+            validate_pod(Pod::of(&pod_level), None, LimitRange::of(&range)),
             ["maximum cpu usage per Pod is 3, but limit is 4"]
         );
     }
@@ -418,13 +477,13 @@ mod tests {
         let range =
             range(json!([{"type": "PersistentVolumeClaim", "min": {"storage": "1Gi"}, "max": {"storage": "5Gi"}}]));
         let claim = |size: &str| json!({"spec": {"resources": {"requests": {"storage": size}}}});
-        assert!(validate_claim(PersistentVolumeClaim::of(&claim("2Gi")), LimitRange::of(&range)).is_empty());
+        assert!(validate_claim(PersistentVolumeClaim::of(&claim("2Gi")), None, LimitRange::of(&range)).is_empty());
         assert_eq!(
-            validate_claim(PersistentVolumeClaim::of(&claim("1Mi")), LimitRange::of(&range)),
+            validate_claim(PersistentVolumeClaim::of(&claim("1Mi")), None, LimitRange::of(&range)),
             ["minimum storage usage per PersistentVolumeClaim is 1Gi, but request is 1Mi"]
         );
         assert_eq!(
-            validate_claim(PersistentVolumeClaim::of(&claim("6Gi")), LimitRange::of(&range)),
+            validate_claim(PersistentVolumeClaim::of(&claim("6Gi")), None, LimitRange::of(&range)),
             ["maximum storage usage per PersistentVolumeClaim is 5Gi, but request is 6Gi"]
         );
     }

@@ -6,6 +6,7 @@ use kuorum_cache::Namespaces;
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{NodeSelector, NodeSelectorRequirement};
 use kuorum_schema::api::resource_v1::{Device, ResourceSlice, ResourceSliceSpec};
+use kuorum_schema::changes::Change;
 use kuorum_schema::features::Gate;
 use kuorum_schema::selector::{Operator, Requirement, Selector};
 use serde::Deserialize;
@@ -14,7 +15,6 @@ use crate::lister::{Lister, Metadata, check_with_fresh_retry, null_as_default};
 use crate::{AdmissionFuture, Review};
 
 const NODES: Lister = Lister("", "v1", "nodes");
-const FEATURE: &str = "DRANodeAllocatableResources";
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -32,8 +32,8 @@ struct NodeStatus {
 }
 
 impl Node {
-    fn lacks_feature(&self) -> bool {
-        !self.status.declared_features.iter().any(|feature| feature == FEATURE)
+    fn lacks(&self, feature: &str) -> bool {
+        !self.status.declared_features.iter().any(|declared| declared == feature)
     }
 }
 
@@ -51,6 +51,11 @@ pub fn validate<'a>(review: &'a Review<'_>, object: &Value) -> Option<AdmissionF
 }
 
 fn check(review: &Review<'_>, slice: &ResourceSlice) -> Result<(), ApiError> {
+    let feature = if review.request.app.features().has(Change::EXTRA_ALLOCATABLE_FEATURE) {
+        "DRAExtraNodeAllocatableResources"
+    } else {
+        "DRANodeAllocatableResources"
+    };
     let spec = slice.spec();
     let devices = spec.devices().iter();
     let devices = devices.filter(|device| !device.node_allocatable_resources().is_empty());
@@ -59,16 +64,16 @@ fn check(review: &Review<'_>, slice: &ResourceSlice) -> Result<(), ApiError> {
     let mut lacking: Vec<Node> = Vec::new();
     if placements.iter().any(|(_, placement)| !matches!(placement, Placement::Node(_))) {
         lacking = NODES.list(review.request, Namespaces::All)?;
-        lacking.retain(Node::lacks_feature);
+        lacking.retain(|node| node.lacks(feature));
     }
 
     let unsupported = |node: &Node| {
-        review.forbidden_for(slice, format!("node {:?} does not support {FEATURE} feature", node.metadata.name))
+        review.forbidden_for(slice, format!("node {:?} does not support {feature} feature", node.metadata.name))
     };
     for (device, placement) in placements {
         let rejection = match placement {
             Placement::Node(name) => match NODES.get::<Node>(review.request, name)? {
-                Some(node) => node.lacks_feature().then(|| unsupported(&node)),
+                Some(node) => node.lacks(feature).then(|| unsupported(&node)),
                 None => Some(review.forbidden_for(slice, format!("node {name:?} not found for device {device:?}"))),
             },
             Placement::Selected(selector) => first_selected(selector, &lacking)?.map(unsupported),

@@ -36,10 +36,12 @@ impl Plugin for PodGroupProtection {
         object: Option<&'a mut Value>,
         _old: Option<&'a Value>,
     ) -> Option<AdmissionFuture<'a>> {
-        if review.creates(GROUP, "PodGroup")
-            && let Some(group) = object
+        if review.creates(GROUP, "PodGroup") {
+            add_finalizer(object_meta_mut(object?), "scheduling.k8s.io/podgroup-protection");
+        } else if review.creates(GROUP, "CompositePodGroup")
+            && review.request.app.features().has(Change::COMPOSITE_GROUP_PROTECTION)
         {
-            add_finalizer(object_meta_mut(group), "scheduling.k8s.io/podgroup-protection");
+            add_finalizer(object_meta_mut(object?), "scheduling.k8s.io/compositepodgroup-protection");
         }
         None
     }

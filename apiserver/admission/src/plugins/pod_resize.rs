@@ -43,6 +43,9 @@ impl Plugin for PodResizeValidator {
             let node = get_node(review, pod)?;
             check_platform(Node::of(&node))
                 .map_err(|reason| review.forbidden(reason).with_cause("UnsupportedPlatform", "", ""))?;
+            if review.request.app.features().has(Change::RESIZE_FITS_NEW_REQUESTS) && requests(pod).eq(requests(old)) {
+                return Ok(());
+            }
             check_fits_node(pod, Node::of(&node))
                 .map_err(|reason| review.forbidden(reason).with_cause("NodeCapacity", "", ""))
         })
@@ -106,8 +109,21 @@ fn get_node(review: &Review<'_>, pod: &Pod) -> Result<Value, ApiError> {
     node.ok_or_else(|| review.forbidden(format!("node {name:?} not found")))
 }
 
+/// Yields the requests of the pod and of each container.
+fn requests(pod: &Pod) -> impl Iterator<Item = resource_list::ResourceList> {
+    let spec = pod.spec();
+    let containers = spec.init_containers().iter().chain(spec.containers()).map(Container::resources);
+    containers
+        .chain([spec.resources()])
+        .map(|resources| resource_list::parse(resources.requests().raw()))
+}
+
 fn check_fits_node(pod: &Pod, node: &Node) -> Result<(), String> {
-    let requests = resource_list::pod_spec_total_with_overhead(pod.spec(), resource_list::REQUESTS);
+    let mut requests = resource_list::pod_spec_total_with_overhead(pod.spec(), resource_list::REQUESTS);
+    // A pod's own request includes its claims.
+    let claimed = resource_list::claimed(pod, resource_list::REQUESTS);
+    let own = pod.spec().resources().requests();
+    resource_list::add(&mut requests, &resource_list::filter_by_name(&claimed, |name| !own.contains_key(name)));
     let allocatable = |name: &str| quantity(&node.status().allocatable().raw()[name]);
     let mut errors = Vec::new();
     for (name, scale) in [("cpu", -3), ("memory", 0)] {
@@ -163,8 +179,8 @@ fn required_features(new: &Pod, old: &Pod) -> Vec<&'static str> {
 }
 
 fn resizes_memory(new: &Volume, old: &Volume) -> bool {
-    let sizes = [new, old].map(|volume| quantity(&volume.empty_dir()["sizeLimit"]));
-    new.name() == old.name() && new.empty_dir().medium() == "Memory" && matches!(sizes, [Some(a), Some(b)] if a != b)
+    let [after, before] = [new, old].map(|volume| quantity(&volume.empty_dir()["sizeLimit"]));
+    new.name() == old.name() && new.empty_dir().medium() == "Memory" && after != before
 }
 
 fn resources_equal(a: &ResourceRequirements, b: &ResourceRequirements) -> bool {

@@ -190,7 +190,8 @@ fn admit_group<'a>(review: &'a Review<'_>, group: &'a mut Value, noun: &'a str) 
 
     check_with_fresh_retry(review.request, move || {
         let class = lookup_class(review.request, group)?;
-        let has_policy = features.enabled(Gate::PodGroupPreemptionPolicy);
+        let has_policy =
+            features.enabled(Gate::PodGroupPreemptionPolicy) || features.has(Change::UNGATED_PREEMPTION_POLICY);
         resolve_group(group, class, noun, has_policy).map_err(|reason| review.forbidden_for(group, reason))
     })
 }

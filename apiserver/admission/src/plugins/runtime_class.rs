@@ -6,6 +6,8 @@ use kuorum_apiserver_state::context::ResourceRequest;
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{Pod, PodSpec};
 use kuorum_schema::api::node_v1;
+use kuorum_schema::changes::Change;
+use kuorum_schema::features::Features;
 
 use crate::lister::{Lister, check_with_fresh_retry};
 use crate::tolerations::merge;
@@ -31,7 +33,9 @@ impl Plugin for RuntimeClass {
             return None;
         }
 
-        let pod = object.map(Pod::of_mut).filter(|pod| class_name(pod).is_some())?;
+        let pod = object
+            .map(Pod::of_mut)
+            .filter(|pod| class_name(pod).is_some() && !is_blank(review, pod))?;
         let review: &'a Review<'_> = review;
         check_with_fresh_retry(review.request, move || {
             let class = get_class(review.request, pod)?;
@@ -48,13 +52,22 @@ impl Plugin for RuntimeClass {
     ) -> Option<AdmissionFuture<'a>> {
         let creates = review.creates("", "Pod");
         let is_relevant = |pod: &&Pod| class_name(pod).is_some() || pod.spec().as_sent(PodSpec::OVERHEAD).is_object();
-        let pod = object.map(Pod::of).filter(|pod| creates && is_relevant(pod))?;
+        let pod = object
+            .map(Pod::of)
+            .filter(|pod| creates && is_relevant(pod) && !is_blank(review, pod))?;
         check_with_fresh_retry(review.request, move || {
             let class = get_class(review.request, pod)?;
-            validate_overhead(pod, class.as_ref().map(node_v1::RuntimeClass::of))
+            validate_overhead(pod, class.as_ref().map(node_v1::RuntimeClass::of), review.request.app.features())
                 .map_err(|reason| review.forbidden_for(pod, reason))
         })
     }
+}
+
+/// Whether the pod's class name and overhead are both absent or empty, in a release that allows that.
+fn is_blank(review: &Review<'_>, pod: &Pod) -> bool {
+    review.request.app.features().has(Change::EMPTY_RUNTIME_SETTINGS)
+        && class_name(pod).is_none_or(str::is_empty)
+        && pod.spec().overhead().is_empty()
 }
 
 fn class_name(pod: &Pod) -> Option<&str> {
@@ -104,12 +117,18 @@ fn apply(pod: &mut Pod, class: Option<&node_v1::RuntimeClass>) -> Result<(), Str
 }
 
 /// Checks that the pod's overhead equals that of its class, and is absent if the class defines none.
-fn validate_overhead(pod: &Pod, class: Option<&node_v1::RuntimeClass>) -> Result<(), String> {
+fn validate_overhead(pod: &Pod, class: Option<&node_v1::RuntimeClass>, features: Features) -> Result<(), String> {
     if class.is_none() && class_name(pod).is_some() {
         return Err(not_found(pod));
     }
 
     let from_pod = pod.spec().as_sent(PodSpec::OVERHEAD);
+    if features.has(Change::EMPTY_RUNTIME_SETTINGS)
+        && !from_pod.is_set()
+        && class.is_none_or(|class| class.overhead().pod_fixed().is_empty())
+    {
+        return Ok(());
+    }
     match class.map(|c| c.overhead()).filter(|o| o.is_object()) {
         Some(overhead) if !resource_lists_equal(overhead.pod_fixed().raw(), from_pod) => {
             Err(OVERHEAD_MISMATCH.to_owned())
@@ -162,7 +181,7 @@ mod tests {
             expected["runtimeClassName"] = json!("c");
             let mut pod = json!({ "spec": spec });
             apply(Pod::of_mut(&mut pod), Some(node_v1::RuntimeClass::of(&class))).unwrap();
-            validate_overhead(Pod::of(&pod), Some(node_v1::RuntimeClass::of(&class))).unwrap();
+            validate_overhead(Pod::of(&pod), Some(node_v1::RuntimeClass::of(&class)), Features::default()).unwrap();
             assert_eq!(pod["spec"], expected);
         }
     }
@@ -207,9 +226,13 @@ mod tests {
 
         for (spec, class, expected) in cases {
             assert_eq!(
-                validate_overhead(Pod::of(&json!({ "spec": spec })), class.map(node_v1::RuntimeClass::of))
-                    .err()
-                    .as_deref(),
+                validate_overhead(
+                    Pod::of(&json!({ "spec": spec })),
+                    class.map(node_v1::RuntimeClass::of),
+                    Features::default()
+                )
+                .err()
+                .as_deref(),
                 expected,
                 "{spec}"
             );

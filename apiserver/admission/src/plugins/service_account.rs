@@ -15,6 +15,9 @@ use kuorum_schema::api::core_v1::{
     ObjectFieldSelector, Pod, PodSpec, ProjectedVolumeSource, ServiceAccountTokenProjection, Volume, VolumeMount,
     VolumeProjection,
 };
+use kuorum_schema::changes::Change;
+use kuorum_schema::features::Features;
+use kuorum_schema::patch::gofmt::quote;
 use kuorum_schema::{Value, object};
 use serde::Deserialize;
 use tokio::time::Instant;
@@ -89,7 +92,8 @@ impl Plugin for ServiceAccount {
                 error.map_final(|error| review.forbidden_for(pod, lookup_failure(review, &name, &error)))
             })?;
             apply_account(pod, &account);
-            check_secrets(pod, &account).map_err(|reason| review.forbidden_for(pod, reason))
+            check_secrets(pod, &account, review.request.app.features())
+                .map_err(|reason| review.forbidden_for(pod, reason))
         }))
     }
 
@@ -97,7 +101,7 @@ impl Plugin for ServiceAccount {
         &'a self,
         review: &'a Review<'_>,
         object: Option<&'a Value>,
-        _old: Option<&'a Value>,
+        old: Option<&'a Value>,
     ) -> Option<AdmissionFuture<'a>> {
         let adds_container = review.operation == Operation::Update
             && review.subresource == "ephemeralcontainers"
@@ -117,9 +121,11 @@ impl Plugin for ServiceAccount {
             return Some(reject(review.forbidden(reason)));
         }
 
+        let features = review.request.app.features();
         let check = move |account: &Account| match adds_container {
+            true if features.has(Change::ALL_SECRETS_MOUNTABLE) => check_mountable(pod, old.map(Pod::of), account),
             true => check_ephemeral_secrets(pod, account),
-            false => check_secrets(pod, account),
+            false => check_secrets(pod, account, features),
         };
         // Fast path: the account is cached for all but the first pods of a namespace.
         if let Ok(Some(cached)) = cached_account(review.request, review.namespace, name) {
@@ -278,9 +284,12 @@ impl Account {
 
 /// If the account enforces mountable secrets, checks that the pod uses only those it lists. Upstream:
 /// `limitSecretReferences`.
-fn check_secrets(pod: &Pod, account: &Account) -> Result<(), String> {
+fn check_secrets(pod: &Pod, account: &Account, features: Features) -> Result<(), String> {
     if !account.enforces_secrets() {
         return Ok(());
+    }
+    if features.has(Change::ALL_SECRETS_MOUNTABLE) {
+        check_mountable(pod, None, account)?;
     }
 
     let owner = &account.metadata.name;
@@ -307,6 +316,28 @@ fn check_secrets(pod: &Pod, account: &Account) -> Result<(), String> {
         }
     }
     Ok(())
+}
+
+/// Checks every secret that the pod mounts or reads, unless `old` did. Upstream: `checkMountableSecrets`.
+fn check_mountable(pod: &Pod, old: Option<&Pod>, account: &Account) -> Result<(), String> {
+    if !account.enforces_secrets() {
+        return Ok(());
+    }
+
+    let mut secrets: BTreeSet<&str> = crate::references::mounted_secrets(pod).collect();
+    let stored = old.into_iter().flat_map(crate::references::mounted_secrets);
+    for allowed in stored.chain(account.secrets.iter().map(|secret| secret.name.as_str())) {
+        secrets.remove(allowed);
+    }
+    if secrets.is_empty() {
+        return Ok(());
+    }
+
+    let names = secrets.into_iter().map(quote).collect::<Vec<_>>().join(" ");
+    let owner = &account.metadata.name;
+    Err(format!(
+        "pod references secrets [{names}] which are not allowed because service account {owner} does not reference them"
+    ))
 }
 
 /// Like [`check_secrets`], for ephemeral containers.
@@ -463,11 +494,12 @@ mod tests {
 
         for (spec, expected) in cases {
             let pod = json!({"spec": spec});
-            assert_eq!(check_secrets(Pod::of(&pod), &strict).err(), expected, "{pod}");
+            assert_eq!(check_secrets(Pod::of(&pod), &strict, Features::default()).err(), expected, "{pod}");
             assert_eq!(
                 check_secrets(
                     Pod::of(&pod),
-                    &account(json!({"metadata": {"annotations": {ENFORCE_SECRETS_ANNOTATION: "no"}}}))
+                    &account(json!({"metadata": {"annotations": {ENFORCE_SECRETS_ANNOTATION: "no"}}})),
+                    Features::default()
                 ),
                 Ok(())
             );

@@ -218,6 +218,8 @@ fn authorize_lease(node: &str, a: &Attributes<'_>) -> NodeDecision {
 }
 
 fn authorize_csi_node(node: &str, a: &Attributes<'_>, features: Features) -> NodeDecision {
+    let is_known_verb =
+        matches!(a.api_verb(), Some(Verb::Get | Verb::Create | Verb::Update | Verb::Patch | Verb::Delete));
     if a.subresource == "status" && features.has(Change::CSI_NODE_STATUS) {
         if !features.enabled(Gate::CSIVolumeHealth) {
             return not_allowed("CSINode status access requires CSIVolumeHealth feature");
@@ -225,10 +227,10 @@ fn authorize_csi_node(node: &str, a: &Attributes<'_>, features: Features) -> Nod
         if !matches!(a.api_verb(), Some(Verb::Get | Verb::Update | Verb::Patch)) {
             return not_allowed("can only get, update, or patch CSINode status");
         }
-    } else if !matches!(a.api_verb(), Some(Verb::Get | Verb::Create | Verb::Update | Verb::Patch | Verb::Delete)) {
-        return not_allowed("can only get, create, update, patch, or delete a CSINode");
-    } else if !a.subresource.is_empty() {
+    } else if !a.subresource.is_empty() && (is_known_verb || features.has(Change::CSI_NODE_STATUS)) {
         return not_allowed("cannot authorize CSINode subresources");
+    } else if !is_known_verb {
+        return not_allowed("can only get, create, update, patch, or delete a CSINode");
     }
 
     if a.api_verb() != Some(Verb::Create) && a.name != node {

@@ -6,6 +6,7 @@ use aws_lc_rs::error::KeyRejected;
 use aws_lc_rs::signature::{self as sig, ParsedPublicKey, RsaPublicKeyComponents, UnparsedPublicKey};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use kuorum_certificates::MlDsa;
 use kuorum_certificates::pem::sections;
 use kuorum_schema::der;
 use kuorum_schema::{Value, json};
@@ -18,7 +19,7 @@ use super::sign::SigningKey;
 /// An invalid or unsupported key.
 #[derive(Debug, thiserror::Error)]
 pub enum KeyError {
-    #[error("data does not contain any valid RSA or ECDSA public keys")]
+    #[error("data does not contain any valid RSA, ECDSA or ML-DSA public keys")]
     None,
     #[error("{0}")]
     Unusable(String),
@@ -51,9 +52,19 @@ pub struct PublicKey {
 #[derive(Clone)]
 enum Material {
     /// Modulus and exponent, big-endian without leading zeros.
-    Rsa { n: Vec<u8>, e: Vec<u8> },
+    Rsa {
+        n: Vec<u8>,
+        e: Vec<u8>,
+    },
     /// An uncompressed point.
-    Ec { curve: Curve, point: Vec<u8> },
+    Ec {
+        curve: Curve,
+        point: Vec<u8>,
+    },
+    MlDsa {
+        set: MlDsa,
+        key: Vec<u8>,
+    },
 }
 
 impl Material {
@@ -62,6 +73,7 @@ impl Material {
         match self {
             Material::Rsa { n, e } => RsaPublicKeyComponents { n, e }.as_der().ok(),
             Material::Ec { curve, point } => ParsedPublicKey::new(curve.verification(), point).ok()?.as_der().ok(),
+            Material::MlDsa { set, key } => ParsedPublicKey::new(set.verification(), key).ok()?.as_der().ok(),
         }
     }
 }
@@ -149,6 +161,10 @@ impl PublicKey {
         Self::with_id(Material::Ec { curve, point: point.to_vec() })
     }
 
+    pub(super) fn ml_dsa(set: MlDsa, key: &[u8]) -> Result<Self, KeyError> {
+        Self::with_id(Material::MlDsa { set, key: key.to_vec() })
+    }
+
     /// Derives the key ID as kube-apiserver does, from the SHA-256 of the key's DER. Upstream: `keyIDFromPublicKey`.
     fn with_id(material: Material) -> Result<Self, KeyError> {
         let info = material
@@ -169,7 +185,10 @@ impl PublicKey {
                 let curve = oid.and_then(|oid| Curve::from_oid(oid.as_bytes()));
                 Self::ec(curve.ok_or_else(|| unusable("unknown curve, must be P-256, P-384 or P-521"))?, point.data())
             }
-            _ => Err(unusable("neither an RSA nor an ECDSA key")),
+            _ if let Some(set) = MlDsa::from_oid(info.algorithm.algorithm.as_bytes()) => {
+                Self::ml_dsa(set, &info.subject_public_key.data)
+            }
+            _ => Err(unusable("not an RSA, ECDSA or ML-DSA key")),
         }
     }
 
@@ -213,6 +232,9 @@ impl PublicKey {
                 }
                 Self::ec(curve, &point)?
             }
+            Some("AKP") if let Some(set) = jwk["alg"].as_str().and_then(MlDsa::from_name) => {
+                Self::ml_dsa(set, &part("pub")?)?
+            }
             _ => return Ok(None),
         };
 
@@ -236,6 +258,9 @@ impl PublicKey {
                     "x": text(x), "y": text(y),
                 })
             }
+            Material::MlDsa { set, key } => {
+                json!({"use": "sig", "kty": "AKP", "kid": self.id, "alg": set.name(), "pub": text(key)})
+            }
         }
     }
 
@@ -248,6 +273,7 @@ impl PublicKey {
         match &self.material {
             Material::Rsa { .. } => "RS256",
             Material::Ec { curve, .. } => curve.algorithm(),
+            Material::MlDsa { set, .. } => set.name(),
         }
     }
 
@@ -265,7 +291,8 @@ impl PublicKey {
                 };
                 RsaPublicKeyComponents { n, e }.verify(parameters, message, signature)
             }
-            Material::Ec { curve, .. } if curve.algorithm() != algorithm => return Err(VerifyError::Algorithm),
+            _ if self.algorithm() != algorithm => return Err(VerifyError::Algorithm),
+            Material::MlDsa { set, key } => UnparsedPublicKey::new(set.verification(), key).verify(message, signature),
             Material::Ec { curve, point } => {
                 UnparsedPublicKey::new(curve.verification(), point).verify(message, signature)
             }

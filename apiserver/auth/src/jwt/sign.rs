@@ -2,7 +2,8 @@
 
 use aws_lc_rs::error::KeyRejected;
 use aws_lc_rs::rand::SystemRandom;
-use aws_lc_rs::signature::{self as sig, EcdsaKeyPair, KeyPair, RsaKeyPair};
+use aws_lc_rs::signature::{self as sig, EcdsaKeyPair, KeyPair, PqdsaKeyPair, RsaKeyPair};
+use kuorum_certificates::MlDsa;
 use kuorum_certificates::pem::sections;
 use kuorum_schema::{Value, der, json};
 use rustls_pki_types::pem::SectionKind;
@@ -21,18 +22,19 @@ pub struct SigningKey {
 enum Material {
     Rsa(Box<RsaKeyPair>),
     Ec(Box<EcdsaKeyPair>),
+    MlDsa(Box<PqdsaKeyPair>),
 }
 
 impl SigningKey {
-    /// Parses the first private key in a PEM file: RSA (2048 to 8192 bits) or ECDSA (P-256, P-384, P-521), in PKCS#8,
-    /// PKCS#1 or SEC 1 format.
+    /// Parses the first private key in a PEM file: RSA (2048 to 8192 bits), ECDSA (P-256, P-384, P-521) or ML-DSA,
+    /// in PKCS#8, PKCS#1 or SEC 1 format.
     pub fn from_pem(pem: &[u8]) -> Result<Self, KeyError> {
         for (kind, der) in sections(pem) {
             if matches!(kind, SectionKind::RsaPrivateKey | SectionKind::EcPrivateKey | SectionKind::PrivateKey) {
                 return Self::from_der(kind, &der);
             }
         }
-        Err(KeyError::Unusable("data does not contain a valid RSA or ECDSA private key".to_owned()))
+        Err(KeyError::Unusable("data does not contain a valid RSA, ECDSA or ML-DSA private key".to_owned()))
     }
 
     pub(super) fn from_der(kind: SectionKind, bytes: &[u8]) -> Result<Self, KeyError> {
@@ -42,7 +44,8 @@ impl SigningKey {
             SectionKind::PrivateKey => match pkcs8_algorithm(bytes) {
                 Some((der::OID_RSA, _)) => Self::rsa(RsaKeyPair::from_pkcs8(bytes)),
                 Some((der::OID_EC, parameters)) => Self::ec(parameters, bytes),
-                Some(_) => Err(KeyError::Unusable("neither an RSA nor an ECDSA key".to_owned())),
+                Some((oid, _)) if let Some(set) = MlDsa::from_oid(oid) => Self::ml_dsa(set, bytes),
+                Some(_) => Err(KeyError::Unusable("not an RSA, ECDSA or ML-DSA key".to_owned())),
                 None => Err(KeyError::Unusable("malformed PKCS#8 private key".to_owned())),
             },
             _ => Err(KeyError::Unusable("not a private key".to_owned())),
@@ -71,6 +74,13 @@ impl SigningKey {
         Ok(SigningKey { public, material: Material::Ec(Box::new(pair)) })
     }
 
+    fn ml_dsa(set: MlDsa, bytes: &[u8]) -> Result<Self, KeyError> {
+        let pair = PqdsaKeyPair::from_pkcs8(set.signing(), bytes)
+            .map_err(|source| KeyError::PrivateKey { algorithm: "ML-DSA", source })?;
+        let public = PublicKey::ml_dsa(set, pair.public_key().as_ref())?;
+        Ok(SigningKey { public, material: Material::MlDsa(Box::new(pair)) })
+    }
+
     pub fn public(&self) -> &PublicKey {
         &self.public
     }
@@ -88,6 +98,11 @@ impl SigningKey {
                 out
             }
             Material::Ec(pair) => pair.sign(&SystemRandom::new(), token.as_bytes()).ok()?.as_ref().to_vec(),
+            Material::MlDsa(pair) => {
+                let mut out = vec![0; pair.algorithm().signature_len()];
+                pair.sign(token.as_bytes(), &mut out).ok()?;
+                out
+            }
         };
 
         token.push('.');

@@ -31,7 +31,10 @@ fn token(header: &Value, claims: &Value, signature: &[u8]) -> String {
 
 #[test]
 fn signatures_verify_with_every_form_of_the_key() {
+    let ml_dsa = rcgen::KeyPair::generate_for(&rcgen::PKCS_ML_DSA_65).unwrap();
+    let (ml_dsa, ml_dsa_public) = (&*ml_dsa.serialize_pem(), &*ml_dsa.public_key_pem());
     for (private, other_form, public_pem, algorithm) in [
+        (ml_dsa, ml_dsa, ml_dsa_public, "ML-DSA-65"),
         (RSA, RSA_PKCS1, RSA_PUBLIC, "RS256"),
         (P256, P256_SEC1, P256_PUBLIC, "ES256"),
         (P384, P384, P384_PUBLIC, "ES384"),
@@ -147,7 +150,7 @@ fn damaged_keys_beside_a_good_one_are_skipped() {
 fn invalid_and_unsupported_keys_are_reported() {
     assert!(matches!(keys_in_pem(b"hello"), Err(KeyError::None)));
     let error = SigningKey::from_pem(RSA_PUBLIC.as_bytes()).map(drop).unwrap_err().to_string();
-    assert!(error.contains("does not contain a valid RSA or ECDSA private key"), "{error}");
+    assert!(error.contains("does not contain a valid RSA, ECDSA or ML-DSA private key"), "{error}");
     let truncated = P256.replace("MIG", "MIH");
     let error = SigningKey::from_pem(truncated.as_bytes()).map(drop).unwrap_err().to_string();
     assert!(error.contains("malformed PKCS#8"), "{error}");

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use crate::ast::{Call, Comprehension, Expr, Literal, Node, Select, operators};
 use crate::declarations::{self, Extensions, Overload};
+use crate::dialect::Dialect;
 use crate::libraries::Libraries;
 use crate::schema::{Kind, field_by_cel_name};
 use crate::types::{AUTHORIZER, Ty, Unbound, Unifier, type_named};
@@ -82,7 +83,12 @@ impl<'a> Checker<'a> {
     }
 
     fn undeclared(&mut self, offset: usize, name: &str) -> Ty {
-        self.report(offset, format!("undeclared reference to '{name}' (in container '')"))
+        let container = if self.libraries.dialect < Dialect::V0_33 {
+            " (in container '')"
+        } else {
+            ""
+        };
+        self.report(offset, format!("undeclared reference to '{name}'{container}"))
     }
 
     fn mismatch(&mut self, offset: usize, expected: &Ty, actual: &Ty) -> Ty {

@@ -54,11 +54,11 @@ fn expressions_have_types() {
 fn errors_point_at_the_source() {
     for (source, message) in [
         ("1 +", "ERROR: <input>:1:4: Syntax error: mismatched input '<EOF>'"),
-        ("foo.bar == 1", "ERROR: <input>:1:1: undeclared reference to 'foo' (in container '')\n | foo.bar == 1\n | ^"),
+        ("foo.bar == 1", "ERROR: <input>:1:1: undeclared reference to 'foo'\n | foo.bar == 1\n | ^"),
         ("Object{} == Object{}", "ERROR: <input>:1:7: undeclared reference to 'Object'"),
         ("jsonpatch.escapeKey('a') == 'a'", "ERROR: <input>:1:1: undeclared reference to 'jsonpatch'"),
         ("'foo' == foo", "ERROR: <input>:1:10: undeclared reference to 'foo'"),
-        ("object.x.nope()", "ERROR: <input>:1:14: undeclared reference to 'nope' (in container '')"),
+        ("object.x.nope()", "ERROR: <input>:1:14: undeclared reference to 'nope'"),
         ("variables.zz == 1", "ERROR: <input>:1:10: undefined field 'zz'\n | variables.zz == 1\n | .........^"),
         ("variables.a == 'x'", "ERROR: <input>:1:13: found no matching overload for '_==_' applied to '(int, string)'"),
         ("1 in [1, 'a']", "ERROR: <input>:1:10: expected type 'int' but found 'string'"),

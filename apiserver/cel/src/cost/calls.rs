@@ -44,6 +44,9 @@ impl<'a> Estimator<'a> {
             (Cost::GlobalMatches, _, [text, pattern]) if self.dialect >= Dialect::V0_29 => {
                 (search_cost(text.size(), pattern.size()), None)
             }
+            (Cost::UrlPart(times), Some(url), _) if self.dialect >= Dialect::V0_33 => {
+                (1, Some(url.size().times(SizeEstimate { min: 1, max: times.into() })))
+            }
             (Cost::Join, Some(target), _) => self.estimate_join(target, args.first()),
             (Cost::Equal, _, [a, b]) => (self.equality_cost(a, b), None),
             _ => estimate_from_sizes(cost, target, args),

@@ -29,7 +29,11 @@ fn schema(name: &str) -> Value {
 }
 
 fn check(rules: &[(&str, &str, u64)]) {
-    let libraries = Libraries::for_new_expressions(Features::defaults(Release::new(36)));
+    check_in(Release::new(36), rules);
+}
+
+fn check_in(release: Release, rules: &[(&str, &str, u64)]) {
+    let libraries = Libraries::for_new_expressions(Features::defaults(release));
     let mut failures = Vec::new();
     for (name, source, cost) in rules {
         let schema = Schema::from_openapi(&schema(name), SchemaLevel::Value).unwrap();
@@ -97,6 +101,14 @@ fn string_functions() {
         ("short", "self < 'a'", 2),
         ("short", "self in ['a', 'b']", 13),
     ]);
+}
+
+#[test]
+fn a_part_of_a_url_is_bounded_by_the_url_from_1_38() {
+    let host = "url(self).getHost().contains('example')";
+    let path = "url(self).getEscapedPath().contains('example')";
+    check_in(Release::new(38), &[("short", host, 10), ("short", path, 18)]);
+    check_in(Release::new(37), &[("short", host, 1_844_674_407_370_955_270)]);
 }
 
 #[test]

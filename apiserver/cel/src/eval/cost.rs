@@ -77,6 +77,7 @@ pub(super) fn argument_cost(cost: Cost, args: &[&Value<'_>], budget: &Budget, di
         Cost::Matches | Cost::GlobalMatches | Cost::Find => search(length(0), length(1)),
         Cost::Replace | Cost::Split => scaled(length(0), 2.0 * TRAVERSAL_COST),
         Cost::Join => 0,
+        Cost::UrlPart(_) => 1,
         Cost::Concat => scaled(length(0) + length(1), TRAVERSAL_COST),
         Cost::Equal => match args.first() {
             Some(

@@ -71,6 +71,7 @@ fn cidr_method<'a>(network: &Cidr, function: &str, arguments: &[Value<'a>]) -> O
     Some(match (function, arguments) {
         ("ip", []) => Ok(Value::Ip(network.address)),
         ("prefixLength", []) => Ok(Value::Int(network.bits.into())),
+        ("isMask", []) => Ok(Value::Bool(network.address == network.masked().address)),
         ("masked", []) => Ok(Value::Cidr(network.masked())),
         ("containsIP", [Value::Ip(address)]) => Ok(Value::Bool(network.contains(*address))),
         ("containsIP", [Value::String(text)]) => parse_ip(text)

@@ -8,9 +8,9 @@ use kuorum_schema::{Value as Json, formats, gofmt};
 use super::{List, Map, Text, Value};
 use crate::schema::{DYNAMIC, Kind, ListKind, Schema};
 
-/// Upstream decodes with the URL alphabet, although the `byte` format validates the standard one.
+/// The alphabet that the `byte` format validates. Before 1.38, upstream fails on it here.
 const BASE64: GeneralPurpose =
-    GeneralPurpose::new(&alphabet::URL_SAFE, GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true));
+    GeneralPurpose::new(&alphabet::STANDARD, GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true));
 
 impl<'a> Value<'a> {
     /// Wraps JSON as a value of type `schema`. A value of another type, even `1.0` for an integer, is invalid.
@@ -131,6 +131,7 @@ mod tests {
         let either = || json!({"x-kubernetes-int-or-string": true});
 
         for (schema, value, source, expected) in [
+            (text("byte"), json!("a+b/"), "self.size()", "3"),
             (text("duration"), json!("2 days"), "self.getHours()", "48"),
             (
                 text("date-time"),

@@ -1,5 +1,6 @@
 //! The query string as ordered, decoded pairs, with Go's parsing of numbers and booleans.
 
+use kuorum_schema::patch::gofmt::quote;
 use std::borrow::Cow;
 
 use crate::status::ApiError;
@@ -81,7 +82,7 @@ impl<'a> Query<'a> {
 pub fn parse_int(text: &str) -> Result<i64, String> {
     let digits = text.strip_prefix(['-', '+']).unwrap_or(text);
     if digits.is_empty() || !digits.bytes().all(|b| b.is_ascii_digit()) {
-        return Err(format!("strconv.ParseInt: parsing {text:?}: invalid syntax"));
+        return Err(format!("strconv.ParseInt: parsing {}: invalid syntax", quote(text)));
     }
     text.parse()
         .map_err(|_| format!("strconv.ParseInt: parsing {text:?}: value out of range"))
@@ -90,7 +91,7 @@ pub fn parse_int(text: &str) -> Result<i64, String> {
 /// `strconv.ParseUint(text, 10, 64)` with its error text.
 pub fn parse_uint(text: &str) -> Result<u64, String> {
     if text.is_empty() || !text.bytes().all(|b| b.is_ascii_digit()) {
-        return Err(format!("strconv.ParseUint: parsing {text:?}: invalid syntax"));
+        return Err(format!("strconv.ParseUint: parsing {}: invalid syntax", quote(text)));
     }
     text.parse()
         .map_err(|_| format!("strconv.ParseUint: parsing {text:?}: value out of range"))

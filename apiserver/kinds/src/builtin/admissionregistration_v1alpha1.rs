@@ -15,12 +15,12 @@ const BINDING: ResourceDescriptor = ResourceDescriptor {
 
 pub const KINDS: &[ResourceDescriptor] = &[
     deprecated_version!(
-        MUTATING_POLICY.in_version("v1alpha1"),
+        kept MUTATING_POLICY.in_version("v1alpha1"),
         "admissionregistration.k8s.io/v1alpha1 MutatingAdmissionPolicy",
         35,
         38
     ),
-    deprecated_version!(BINDING, "admissionregistration.k8s.io/v1alpha1 MutatingAdmissionPolicyBinding", 35, 38),
+    deprecated_version!(kept BINDING, "admissionregistration.k8s.io/v1alpha1 MutatingAdmissionPolicyBinding", 35, 38),
 ];
 
 fn default_binding(binding: &mut Value) {

@@ -7,6 +7,7 @@ mod validate;
 
 use kuorum_schema::features::{Gate, Release};
 
+use crate::descriptor::Change;
 use crate::descriptor::{GET_PATCH_UPDATE, ResourceDescriptor, Scope, Subresource, SubresourceRole};
 use crate::hooks::untyped;
 
@@ -15,6 +16,8 @@ const CLUSTER: ResourceDescriptor = ResourceDescriptor {
     version: "v1",
     ..ResourceDescriptor::CLUSTER
 };
+
+const GENERATIONS: (Release, Change) = (Release::new(38), |descriptor| descriptor.generation = true);
 
 const SIGNING_REQUEST: ResourceDescriptor = ResourceDescriptor {
     kind: "CertificateSigningRequest",
@@ -42,6 +45,7 @@ pub(super) const TRUST_BUNDLE: ResourceDescriptor = ResourceDescriptor {
     since: Release::new(37),
     gate: Some(Gate::ClusterTrustBundle),
     hash_version: Some("v1beta1"),
+    changes: &[GENERATIONS],
     fields: trust_bundle::FIELDS,
     unconditional_update: false,
     hooks: untyped!(trust_bundle::HOOKS),
@@ -57,6 +61,7 @@ pub(super) const POD_REQUEST: ResourceDescriptor = ResourceDescriptor {
     scope: Scope::Namespaced,
     subresources: &[Subresource::STATUS],
     hash_version: Some("v1beta1"),
+    changes: &[GENERATIONS],
     fields: pod_request::FIELDS,
     unconditional_update: false,
     hooks: untyped!(pod_request::HOOKS),

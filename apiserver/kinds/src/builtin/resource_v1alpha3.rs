@@ -30,7 +30,7 @@ const TAINT_RULE: ResourceDescriptor = ResourceDescriptor {
     },
     changes: &[(Release::new(35), adopt_fields_of_v1), TAINT_RULE_STORED_AS_BETA],
     ..deprecated_version!(
-        resource_v1::TAINT_RULE.in_version(VERSION),
+        kept resource_v1::TAINT_RULE.in_version(VERSION),
         "resource.k8s.io/v1alpha3 DeviceTaintRule",
         36,
         39

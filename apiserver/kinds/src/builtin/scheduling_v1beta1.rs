@@ -32,7 +32,21 @@ pub(super) const WORKLOAD: ResourceDescriptor = ResourceDescriptor {
     plural: "workloads",
     singular: "workload",
     hooks: workload::HOOKS,
+    adapt: Some(pod_group::keep_preemption_policy),
     ..NAMESPACED
 };
 
-pub const KINDS: &[ResourceDescriptor] = &[POD_GROUP, WORKLOAD];
+/// It is stored in the version in which it began.
+pub(super) const COMPOSITE: ResourceDescriptor = ResourceDescriptor {
+    version: "v1alpha3",
+    kind: "CompositePodGroup",
+    plural: "compositepodgroups",
+    singular: "compositepodgroup",
+    gate: Some(Gate::CompositePodGroup),
+    changes: &[(Release::new(38), |groups| groups.hash_version = Some("v1beta1"))],
+    hooks: pod_group::COMPOSITE_HOOKS,
+    ..POD_GROUP
+};
+
+pub const KINDS: &[ResourceDescriptor] =
+    &[ResourceDescriptor { since: Release::new(38), ..COMPOSITE.in_version("v1beta1") }, POD_GROUP, WORKLOAD];

@@ -385,7 +385,7 @@ fn the_recreate_strategy_needs_its_gate() {
 #[test]
 fn later_releases_name_the_immutable_field_of_a_stateful_set() {
     let messages =
-        ["spec: Forbidden: updates to statefulset spec", r#"spec.serviceName: Invalid value: "s": field is immutable"#];
+        ["spec: Forbidden: updates to statefulset spec", "spec.serviceName: Invalid value: null: field is immutable"];
     for (features, message) in releases().into_iter().zip(messages) {
         let old = create(&stateful_set(json!({})), features).unwrap();
         assert_rejected(update(&old, "", json!({"spec": {"serviceName": "s"}}), features), message);

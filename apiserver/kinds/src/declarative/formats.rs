@@ -1,5 +1,7 @@
 //! The string formats of declarative validation. Unlike the older rules for names, they count bytes.
 
+use kuorum_schema::changes::Change;
+use kuorum_schema::features::Features;
 use kuorum_schema::names;
 
 use crate::field::{Errors, FieldError};
@@ -13,7 +15,7 @@ const IDENTIFIER_BYTES_MAX: usize = 32;
 pub type Format = fn(&str, Path, &mut Errors);
 
 /// Returns the format of a `+k8s:format` tag.
-pub fn named(name: &str) -> Option<Format> {
+pub fn named(name: &str, features: Features) -> Option<Format> {
     Some(match name {
         "k8s-extended-resource-name" => extended_resource_name,
         "k8s-label-key" => |text, path, errors| invalid_each(path, text, names::validate_label_key(text), errors),
@@ -23,7 +25,14 @@ pub fn named(name: &str) -> Option<Format> {
             |text, path, errors| invalid_each(path, text, names::validate_path_segment_name(text), errors)
         }
         "k8s-prefixed-label-key" => prefixed_label_key,
-        "k8s-resource-fully-qualified-name" => fully_qualified_name,
+        "k8s-resource-fully-qualified-name" if features.has(Change::SINGLE_SLASH_IN_DEVICE_NAMES) => {
+            fully_qualified_name
+        }
+        "k8s-resource-fully-qualified-name" => |text, path, errors| {
+            if text.matches('/').count() < 2 {
+                fully_qualified_name(text, path, errors);
+            }
+        },
         "k8s-resource-pool-name" => pool_name,
         "k8s-short-name" => {
             |text, path, errors| invalid_each(path, text, in_bytes(names::validate_dns1123_label(text), ""), errors)
@@ -107,9 +116,8 @@ fn fully_qualified_name(text: &str, path: Path, errors: &mut Errors) {
         let detail = "a fully qualified name must be a domain and a name separated by a slash";
         return errors.push(FieldError::invalid(path, &text.into(), detail));
     };
-    // Upstream has no case for a second slash, and so accepts it.
     if name.contains('/') {
-        return;
+        return errors.push(FieldError::invalid(path, &text.into(), "must not contain more than one slash"));
     }
 
     if domain.len() > DOMAIN_BYTES_MAX {

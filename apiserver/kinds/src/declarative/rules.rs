@@ -1,11 +1,11 @@
 //! The rules of each field, parsed from `rules.tsv`. `schema/generate/validation_tags.py` writes that table, and
 //! documents its notation.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::LazyLock;
 
 use kuorum_schema::Schema;
-use kuorum_schema::features::{Features, Gate};
+use kuorum_schema::features::{Features, Gate, Release, Releases};
 
 use super::custom::{self, Custom};
 use super::formats::{self, Format};
@@ -16,6 +16,7 @@ const TABLE: &str = include_str!("rules.tsv");
 pub enum Rule {
     Forbidden,
     Immutable,
+    /// The most items of a list, or entries of a map.
     MaxItems(usize),
     Optional,
     Required,
@@ -24,6 +25,11 @@ pub enum Rule {
     /// Exactly one of the struct's fields with this rule is set.
     UnionMember,
     Mode(Mode),
+    /// While the field is set, its sibling must be set too, or must not.
+    Dependent {
+        sibling: &'static str,
+        is_required: bool,
+    },
     /// The items of a list have at most one of `values` in their field `key`.
     AtMostOne {
         key: &'static str,
@@ -67,6 +73,7 @@ pub enum ScalarRule {
     Maximum(i64),
     Minimum(i64),
     Monotonic,
+    NotFalse,
 }
 
 /// The position that a gate must have.
@@ -80,6 +87,8 @@ struct GateCondition {
 pub enum Stage {
     Alpha,
     Beta,
+    /// Stable, but with a hand-written twin for the releases in which it was beta.
+    Promoted,
     Stable,
 }
 
@@ -115,55 +124,74 @@ impl FieldRules {
     }
 }
 
-/// The fields of each definition.
-static RULES: LazyLock<HashMap<&str, Vec<FieldRules>>> = LazyLock::new(|| {
+/// The fields of each definition, in each release.
+static RULES: LazyLock<BTreeMap<Release, Definitions>> = LazyLock::new(|| {
+    Release::all()
+        .map(|release| (release, parse_table(Features::defaults(release))))
+        .collect()
+});
+
+type Definitions = HashMap<&'static str, Vec<FieldRules>>;
+
+fn parse_table(features: Features) -> Definitions {
     let mut rules: HashMap<_, Vec<_>> = HashMap::new();
-    for mut cells in TABLE.lines().map(|line| line.split('\t')) {
+    for line in TABLE.lines() {
+        let (line, span) = line.split_once("\tin=").unwrap_or((line, ""));
+        if !Releases::parse(span).contains(features.release()) {
+            continue;
+        }
+
+        let mut cells = line.split('\t');
         let definition = cells.next().unwrap_or_default();
         let mut names = cells.next().unwrap_or_default().split('.');
         rules.entry(definition).or_default().push(FieldRules {
             name: names.next().unwrap_or_default(),
             subfield: names.next(),
-            tags: cells.map(parse_tag).collect(),
+            tags: cells.map(|text| parse_tag(text, features)).collect(),
         });
     }
     rules
-});
+}
 
 /// Returns the fields that validation visits in a value of the type `schema`.
-pub fn of(schema: &Schema) -> &'static [FieldRules] {
+pub fn of(schema: &Schema, release: Release) -> &'static [FieldRules] {
     schema
         .as_object()
-        .and_then(|object| RULES.get(object.name()))
+        .and_then(|object| RULES.get(&release)?.get(object.name()))
         .map_or(&[], Vec::as_slice)
 }
 
-fn parse_tag(text: &'static str) -> Tag {
+fn parse_tag(text: &'static str, features: Features) -> Tag {
     let (stage, rest) = match text.split_once(':') {
         Some(("alpha", rest)) => (Stage::Alpha, rest),
         Some(("beta", rest)) => (Stage::Beta, rest),
+        Some(("promoted", rest)) => (Stage::Promoted, rest),
         _ => (Stage::Stable, text),
     };
-    parse_gated(stage, rest).unwrap_or(Tag { stage, condition: None, rule: Rule::Unknown(text) })
+    parse_gated(stage, rest, features).unwrap_or(Tag { stage, condition: None, rule: Rule::Unknown(text) })
 }
 
-fn parse_gated(stage: Stage, text: &'static str) -> Option<Tag> {
+fn parse_gated(stage: Stage, text: &'static str, features: Features) -> Option<Tag> {
     let Some((gate, rule)) = text.split_once('?') else {
-        return Some(Tag { stage, condition: None, rule: parse(text)? });
+        return Some(Tag { stage, condition: None, rule: parse(text, features)? });
     };
     let condition = GateCondition {
         gate: gate.trim_start_matches('!').parse().ok()?,
         is_on: !gate.starts_with('!'),
     };
-    Some(Tag { stage, condition: Some(condition), rule: parse(rule)? })
+    Some(Tag {
+        stage,
+        condition: Some(condition),
+        rule: parse(rule, features)?,
+    })
 }
 
-fn parse(text: &'static str) -> Option<Rule> {
+fn parse(text: &'static str, features: Features) -> Option<Rule> {
     if let Some(rule) = text.strip_prefix("each:") {
-        return parse_scalar(rule).map(Rule::EachItem);
+        return parse_scalar(rule, features).map(Rule::EachItem);
     }
     if let Some(rule) = text.strip_prefix("eachKey:") {
-        return parse_scalar(rule).map(Rule::EachKey);
+        return parse_scalar(rule, features).map(Rule::EachKey);
     }
 
     Some(match text.split_once('=').unwrap_or((text, "")) {
@@ -176,11 +204,12 @@ fn parse(text: &'static str) -> Option<Rule> {
             Rule::Mode(Mode { discriminator, value, requires_field: name == "exactlyIf" })
         }
         ("forbidden", _) => Rule::Forbidden,
+        (name @ ("forbids" | "requires"), sibling) => Rule::Dependent { sibling, is_required: name == "requires" },
         ("immutable", _) => Rule::Immutable,
         ("key", fields) => Rule::Key(fields.split_terminator(',').collect()),
-        ("maxItems", max) => Rule::MaxItems(max.parse().ok()?),
+        ("maxItems" | "maxProperties", max) => Rule::MaxItems(max.parse().ok()?),
         ("optional", _) => Rule::Optional,
-        ("required", _) => Rule::Required,
+        ("required", _) | ("custom", "Condition.lastTransitionTime") => Rule::Required,
         ("unionMember", _) => Rule::UnionMember,
         ("unique", fields) => Rule::Unique(fields.split_terminator(',').collect()),
         ("update", "NoAddItem") => Rule::Update(Transition::AddItem),
@@ -188,20 +217,21 @@ fn parse(text: &'static str) -> Option<Rule> {
         ("update", "NoRemoveItem") => Rule::Update(Transition::RemoveItem),
         ("update", "NoSet") => Rule::Update(Transition::Set),
         ("update", "NoUnset") => Rule::Update(Transition::Unset),
-        _ => Rule::Scalar(parse_scalar(text)?),
+        _ => Rule::Scalar(parse_scalar(text, features)?),
     })
 }
 
-fn parse_scalar(text: &'static str) -> Option<ScalarRule> {
+fn parse_scalar(text: &'static str, features: Features) -> Option<ScalarRule> {
     Some(match text.split_once('=').unwrap_or((text, "")) {
         ("custom", field) => ScalarRule::Custom(custom::of(field)?),
         ("enum", values) => ScalarRule::Enum(values.split('|').collect()),
-        ("format", name) => ScalarRule::Format(formats::named(name)?),
+        ("format", name) => ScalarRule::Format(formats::named(name, features)?),
         ("maxBytes", max) => ScalarRule::MaxBytes(max.parse().ok()?),
         ("maxLength", max) => ScalarRule::MaxLength(max.parse().ok()?),
         ("maximum", max) => ScalarRule::Maximum(max.parse().ok()?),
         ("minimum", min) => ScalarRule::Minimum(min.parse().ok()?),
         ("monotonic", _) => ScalarRule::Monotonic,
+        ("neq", "false") => ScalarRule::NotFalse,
         _ => return None,
     })
 }
@@ -214,14 +244,19 @@ mod tests {
 
     #[test]
     fn every_rule_of_the_table_is_implemented() {
-        let rules = TABLE.lines().flat_map(|line| line.split('\t').skip(2));
-        let unknown: Vec<_> = rules.filter(|text| matches!(parse_tag(text).rule, Rule::Unknown(_))).collect();
-        assert_eq!(unknown, [""; 0]);
+        let rules = RULES
+            .values()
+            .flat_map(HashMap::values)
+            .flatten()
+            .flat_map(|field| &field.tags)
+            .map(|tag| &tag.rule);
+        let unknown: Vec<_> = rules.filter(|rule| matches!(rule, Rule::Unknown(_))).collect();
+        assert!(unknown.is_empty(), "{unknown:?}");
     }
 
     #[test]
     fn every_field_of_the_table_is_in_the_catalog() {
-        for (definition, fields) in RULES.iter() {
+        for (definition, fields) in RULES.values().flatten() {
             let schema = catalog().definition(definition).unwrap();
             for field in fields {
                 let path: Vec<&str> = [field.name].into_iter().chain(field.subfield).collect();

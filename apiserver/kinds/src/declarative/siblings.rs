@@ -35,11 +35,18 @@ pub fn validate(object: &Struct, fields: &[FieldRules], features: Features, path
     let mut errors = Vec::new();
     let mut members = Vec::new();
     let mut union_stage = None;
+    // Upstream checks the union where it meets its first member, between the dependent fields.
+    let (mut before_union, mut after_union) = (Vec::new(), Vec::new());
     for field in fields {
         for tag in field.tags(features) {
             match &tag.rule {
                 Rule::Mode(mode) => {
                     errors.extend(check_mode(object, field.name, mode, path).map(|error| (tag.stage, error)))
+                }
+                Rule::Dependent { sibling, is_required } => {
+                    let error = check_dependent(object, field.name, sibling, *is_required, path);
+                    let errors = if members.is_empty() { &mut before_union } else { &mut after_union };
+                    errors.extend(error.map(|error| (tag.stage, error)));
                 }
                 Rule::UnionMember => {
                     members.push(field.name);
@@ -52,7 +59,9 @@ pub fn validate(object: &Struct, fields: &[FieldRules], features: Features, path
 
     // Upstream checks the modes by the names of their fields.
     errors.sort_by(|(_, a), (_, b)| a.field.cmp(&b.field));
+    errors.append(&mut before_union);
     errors.extend(union_stage.and_then(|stage| Some((stage, check_union(object, &members, path)?))));
+    errors.append(&mut after_union);
     errors
 }
 
@@ -67,6 +76,19 @@ fn check_mode(object: &Struct, name: &str, mode: &Mode, path: &Path) -> Option<F
         (false, true) => Some(FieldError::forbidden(path.child(name), "")),
         _ => None,
     }
+}
+
+/// Upstream: `validate.DependentRequired`, `validate.DependentForbidden`.
+fn check_dependent(object: &Struct, name: &str, sibling: &str, is_required: bool, path: &Path) -> Option<FieldError> {
+    let is_violated = |value| object.has(value, name) && object.has(value, sibling) != is_required;
+    if !is_violated(object.new) || object.old.is_some_and(is_violated) {
+        return None;
+    }
+    Some(if is_required {
+        FieldError::required(path.child(sibling), &format!("must be set when {name} is set"))
+    } else {
+        FieldError::forbidden(path.child(sibling), &format!("may not be set when {name} is set"))
+    })
 }
 
 /// Upstream: `validate.Union`.

@@ -22,16 +22,22 @@ pub struct Validator {
 }
 
 impl Validator {
-    pub fn run(schema: &Schema, new: &Value, old: Option<&Value>, features: Features) -> Findings {
+    /// The rules of `ObjectMeta` all have hand-written twins, so an object that `seems_valid` to those skips them.
+    pub fn run(schema: &Schema, new: &Value, old: Option<&Value>, features: Features, seems_valid: bool) -> Findings {
         let mut validator = Validator {
             features,
             is_update: old.is_some(),
             findings: Findings::default(),
         };
-        for rules in rules::of(schema) {
+        let is_needed = |rules: &&FieldRules| !seems_valid || rules.name != "metadata" || rules.subfield.is_some();
+        for rules in validator.rules_of(schema).iter().filter(is_needed) {
             validator.member(&Struct { schema, new, old }, rules, Path::new(rules.name));
         }
         validator.findings
+    }
+
+    fn rules_of(&self, schema: &Schema) -> &'static [FieldRules] {
+        rules::of(schema, self.features.release())
     }
 
     /// `fields` are the rules of the struct's type.
@@ -108,11 +114,11 @@ impl Validator {
         match schema.node() {
             Node::Object(_) => {
                 let old = old.filter(|old| !field.pointer() || !old.is_null());
-                self.object(&Struct { schema, new, old }, rules::of(schema), &path);
+                self.object(&Struct { schema, new, old }, self.rules_of(schema), &path);
             }
             Node::List(list) => self.items(list.items(), value),
             Node::Map(map) => {
-                let fields = rules::of(map.values());
+                let fields = self.rules_of(map.values());
                 for (key, new) in new.as_object().into_iter().flatten() {
                     let entry = Struct {
                         schema: map.values(),
@@ -128,7 +134,7 @@ impl Validator {
 
     /// An item has a counterpart in the old object only if its list has keys.
     fn items(&mut self, schema: &Schema, list: &FieldValue) {
-        let fields = rules::of(schema);
+        let fields = self.rules_of(schema);
         if fields.is_empty() {
             return;
         }

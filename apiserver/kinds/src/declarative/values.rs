@@ -4,12 +4,14 @@ use std::collections::HashSet;
 
 use kuorum_schema::api::Items;
 use kuorum_schema::model::Field;
-use kuorum_schema::{Schema, Value, codec};
+use kuorum_schema::quantity::{Format, Quantity};
+use kuorum_schema::{Map, Schema, Value, codec};
 
 use super::rules::{Rule, ScalarRule, Transition};
 use super::siblings::too_many_members;
 use crate::field::{Errors, FieldError, Origin};
 use crate::path::Path;
+use crate::quantities::parse_quantity;
 
 /// Whether a value differs from Go's zero value.
 pub fn is_set(field: &Field, value: &Value) -> bool {
@@ -56,7 +58,7 @@ impl FieldValue<'_> {
             // Upstream drops such a default before validation, and sets it again whenever the object is read.
             Rule::Forbidden if self.is_set() && field.default() != Some(new) => FieldError::forbidden(path, "").into(),
             Rule::Immutable if is_update => self.invalid_change("field is immutable"),
-            Rule::MaxItems(max) => match Items::<&Value>::of(new).len() {
+            Rule::MaxItems(max) => match new.as_object().map_or(Items::<&Value>::of(new).len(), Map::len) {
                 count if count > *max => FieldError::too_many(path, count, *max).into(),
                 _ => Errors::new(),
             },
@@ -107,6 +109,11 @@ impl FieldValue<'_> {
         let mut errors = Errors::new();
         match rule {
             Rule::Scalar(rule) => check_scalar(rule, self.new, self.old, self.path, &mut errors),
+            Rule::EachItem(rule) if let Some(entries) = self.new.as_object() => {
+                for (key, value) in entries.iter().filter(|(key, value)| self.old_or_null()[*key] != **value) {
+                    check_scalar(rule, value, None, self.path.key(key), &mut errors);
+                }
+            }
             Rule::EachItem(rule) => {
                 for (index, item) in self.missing(self.new, self.old_or_null()) {
                     check_scalar(rule, item, None, self.path.index(index), &mut errors);
@@ -176,11 +183,20 @@ fn check_scalar(rule: &ScalarRule, value: &Value, old: Option<&Value>, path: Pat
         (ScalarRule::MaxBytes(max), _) if text.len() > *max => FieldError::too_long(path, *max),
         (ScalarRule::MaxLength(max), _) if text.chars().count() > *max => FieldError::too_many_characters(path, *max),
         (ScalarRule::Maximum(max), _) if number > *max => out_of_range(format!("must be less than or equal to {max}")),
-        (ScalarRule::Minimum(min), _) if number < *min => {
-            out_of_range(format!("must be greater than or equal to {min}"))
+        (ScalarRule::Minimum(min), _) if is_below(value, *min) => {
+            FieldError::invalid(path, value, &format!("must be greater than or equal to {min}"))
         }
+        (ScalarRule::NotFalse, _) if *value == false => FieldError::invalid(path, value, "must not be equal to false"),
         (ScalarRule::Monotonic, Some(old)) if number < old => out_of_range(format!("may not be decreased from {old}")),
         _ => return,
     };
     errors.push(error);
+}
+
+/// `value` is an integer or a quantity.
+fn is_below(value: &Value, min: i64) -> bool {
+    match value.as_str().and_then(parse_quantity) {
+        Some(size) => size < Quantity::from_i64(min, Format::DecimalSi),
+        None => value.as_i64().unwrap_or_default() < min,
+    }
 }

@@ -1,5 +1,5 @@
-//! Drops the gated parts of a pod spec that the catalog cannot express: sidecars keep their restart policy, and an
-//! image volume takes its mounts with it.
+//! Drops the gated parts of a pod spec that the catalog cannot express: sidecars keep their restart policy, an
+//! image volume takes its mounts with it, and only the default `podNetwork` is dropped.
 
 use std::collections::HashSet;
 
@@ -18,6 +18,17 @@ pub fn drop_from_template(object: &mut Value, path: Option<&[Name]>, old: Option
         let old = old.map(|old| super::at(old, path).spec());
         drop_restart_rules(spec, old, features);
         drop_image_volumes(spec, old, features);
+        drop_default_network(spec, old);
+    }
+}
+
+/// Validation refuses any other network, and an older client must not remove that of an imported object. Upstream:
+/// `dropDisabledFields`, `SyncPodNetworkOnUpdate`.
+fn drop_default_network(spec: &mut PodSpec, old: Option<&PodSpec>) {
+    match (spec.pod_network(), old.and_then(PodSpec::pod_network)) {
+        (Some("Default"), None) => drop(spec.pod_network_mut().remove()),
+        (None, Some(network)) => spec.pod_network_mut().set(network),
+        _ => {}
     }
 }
 

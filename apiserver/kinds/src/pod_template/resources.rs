@@ -11,6 +11,7 @@ use kuorum_schema::value::{AsKey, ToValue};
 
 use crate::pod_template::{all_containers, container_list_mut};
 pub use crate::quantities::{parse_quantity, quantity};
+use crate::resource_names::is_limit_only;
 
 /// Rounds a resource list up to milli precision, the finest that Kubernetes stores. Upstream:
 /// `SetDefaults_ResourceList`.
@@ -37,7 +38,7 @@ pub fn round_up(list: Option<&mut Value>) {
 pub fn default_requests_from_limits(spec: &mut PodSpec) {
     for list in [PodSpec::CONTAINERS, PodSpec::INIT_CONTAINERS] {
         for resources in container_list_mut(spec, list).filter_map(|container| container.resources_mut().existing()) {
-            fill_requests(resources, |_| true);
+            fill_requests(resources, |name| !is_limit_only(name));
         }
     }
 }
@@ -280,7 +281,7 @@ mod tests {
             (Gate::PodLevelResources, false, "Burstable"),
         ] {
             assert_eq!(
-                qos_class(Pod::of(&pod), Features::defaults(Release::LATEST).with(gate, enabled)),
+                qos_class(Pod::of(&pod), Features::defaults(Release::new(37)).with(gate, enabled)),
                 class,
                 "{gate} {enabled}"
             );

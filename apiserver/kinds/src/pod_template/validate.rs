@@ -192,6 +192,10 @@ fn validate_pod_spec(
     windows::validate_windows_host_process(spec, options, path, errors);
     security::validate_host_users(&pod, path, errors);
     validate_hostname_override(spec, path, errors);
+    if spec.pod_network().is_some() && options.old.spec().pod_network().is_none() {
+        let detail = "the NetworkIsolatedPods feature gate is disabled";
+        errors.push(FieldError::forbidden(path.child(PodSpec::POD_NETWORK), detail));
+    }
     validate_names_and_deadline(spec, path, errors);
     validate_tolerations(spec.tolerations(), options.comparisons(), &path.child(PodSpec::TOLERATIONS), errors);
     validate_host_aliases(spec, options.features, path, errors);

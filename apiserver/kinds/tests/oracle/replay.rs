@@ -9,6 +9,7 @@ use kuorum_kinds::field::Errors;
 use kuorum_kinds::hooks::Context;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::registry::Registry;
+use kuorum_kinds::wording;
 use kuorum_schema::{Value, json};
 
 use crate::scenario::{self, RecordedStep, collect_differences, fill_placeholders, with_concrete_values};
@@ -274,9 +275,10 @@ impl Replay<'_> {
         step: &RecordedStep,
         target: &RequestTarget,
         object: &Value,
-        errors: Errors,
+        mut errors: Errors,
         warnings: &[String],
     ) -> Option<Vec<String>> {
+        wording::reword_errors(&mut errors, target.kind.descriptor.group, target.kind.descriptor.release);
         let mut problems = Vec::new();
         compare_warnings(step, target.kind.descriptor.deprecation, warnings, &mut problems);
         if step.status == 422 {

@@ -13,7 +13,7 @@ use kuorum_schema::features::Release;
 use crate::conversion::{Error, Output};
 
 /// For each release, a bootstrap role, and the group and resource that the role first names in that release. The
-/// first row holds for all earlier releases too.
+/// first row holds for all earlier releases too. A release that adds no rule, such as 1.38, has no row.
 const NEW_RULES: [(Release, &str, &str, &str); 4] = [
     (Release::OLDEST, "system:aggregate-to-view", "", "pods"),
     (Release::new(35), "system:aggregate-to-view", "events.k8s.io", "events"),
@@ -50,11 +50,16 @@ impl Evidence {
     }
 
     /// Errs on the low side, since a raise is always possible: a rule counts only with those of all releases before it,
-    /// and the lower of two answers wins.
+    /// and kubeadm's answer only if no rule of that release is missing.
     fn release(&self) -> Option<Release> {
-        let confirmed = NEW_RULES.iter().zip(self.rules).take_while(|(_, found)| *found);
-        let of_roles = confirmed.map(|(rule, _)| rule.0).max();
-        of_roles.into_iter().chain(self.kubeadm).min()
+        let confirmed = self.rules.iter().take_while(|found| **found).count();
+        let Some((oldest, ..)) = NEW_RULES[..confirmed].last() else {
+            return self.kubeadm;
+        };
+        let newest = NEW_RULES
+            .get(confirmed)
+            .map_or(Release::LATEST, |(missing, ..)| missing.previous());
+        Some(self.kubeadm.map_or(*oldest, |named| named.min(newest)))
     }
 
     /// Writes the cluster's release. The baseline needs no key.
@@ -84,7 +89,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_release_has_a_rule() {
-        assert!(NEW_RULES.iter().map(|rule| rule.0).eq(Release::all()));
+    fn only_kubeadm_tells_releases_with_the_same_roles_apart() {
+        for (confirmed, kubeadm, expected) in
+            [(4, None, 37), (4, Some(38), 38), (4, Some(36), 36), (3, Some(38), 36), (0, Some(38), 38)]
+        {
+            let evidence = Evidence {
+                rules: std::array::from_fn(|at| at < confirmed),
+                kubeadm: kubeadm.map(Release::new),
+            };
+            assert_eq!(evidence.release(), Some(Release::new(expected)), "{confirmed} rules, {kubeadm:?}");
+        }
     }
 }

@@ -27,6 +27,9 @@ const ZERO_BY_RELEASE: [(&str, &[&str]); 5] = [
     ("ResourceSlice", &["spec", "devices"]),
 ];
 
+/// The kinds and paths of the structs that only some releases own as a whole.
+const ATOMIC_BY_RELEASE: [(&str, &[&str]); 1] = [("Event", &["series"])];
+
 /// Every built-in type of the Kubernetes releases that kuorum serves.
 pub struct Catalog {
     /// The table lines of each type, indexed by type number.
@@ -59,17 +62,21 @@ impl Catalog {
         Some(self.by_number(*number).clone())
     }
 
-    /// Like [`Catalog::kind`], but unset fields are encoded as `release` encodes them.
+    /// Like [`Catalog::kind`], but unset fields are encoded, and structs are owned, as in `release`.
     pub fn kind_in(&self, release: Release, group: &str, version: &str, kind: &str) -> Option<Arc<Schema>> {
-        let mut paths = ZERO_BY_RELEASE.iter().filter(|(owner, _)| *owner == kind).peekable();
-        if release == Release::BASELINE || paths.peek().is_none() {
-            return self.kind(group, version, kind);
-        }
-
         let mut root = TypeRef::Catalog(*self.kinds.get(format!("{group}/{version}/{kind}").as_str())?);
-        for (_, path) in paths {
+        for (_, path) in ZERO_BY_RELEASE
+            .iter()
+            .filter(|(owner, _)| *owner == kind && release != Release::BASELINE)
+        {
             let field = self.unshare_field(&mut root, path)?;
             field.omit = field.in_release(release).map_or(Omit::Zero, Field::declared_omit);
+        }
+        for (_, path) in ATOMIC_BY_RELEASE.iter().filter(|(owner, _)| *owner == kind) {
+            let field = self.unshare_field(&mut root, path)?;
+            if !field.schema().as_object()?.atomic_in.contains(release) {
+                field.map_type = Some(MapType::Granular);
+            }
         }
         Some(root.resolve().clone())
     }
@@ -175,8 +182,9 @@ fn parse_type(catalog: &Catalog, source: &'static str, extras: &Extras) -> Schem
     }
 
     let mut object = Object::new(Text::Borrowed(cell(1)), parse_fields(catalog, lines).into());
-    if cell(3).contains('a') {
+    if let Some((_, releases)) = listed(cell(3), ';').next() {
         object.map_type = MapType::Atomic;
+        object.atomic_in = releases;
     }
 
     object.kinds = listed(cell(4), ';').filter_map(parse_kind).collect();

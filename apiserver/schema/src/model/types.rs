@@ -91,6 +91,8 @@ pub struct Object {
     /// Indices of the fields that exist in protobuf, sorted by field number path.
     pub(crate) by_proto: Box<[u16]>,
     pub(crate) map_type: MapType,
+    /// The releases in which an atomic struct is so.
+    pub(crate) atomic_in: Releases,
     /// Set for custom resources, which keep mistyped values for validation to report.
     pub(crate) custom: bool,
     pub(crate) preserve_unknown_fields: bool,
@@ -288,6 +290,7 @@ impl Object {
             by_name,
             by_proto: by_proto.into(),
             map_type: MapType::default(),
+            atomic_in: Releases::ALL,
             custom: false,
             preserve_unknown_fields: false,
             embedded_resource: false,

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{Map as JsonMap, Value, json};
 
-use super::descriptions::{self, Descriptions};
+use super::descriptions::Descriptions;
 use super::{OpenApiVersion, Publisher, extensions};
 use crate::catalog::catalog;
 use crate::features::{Features, Gate};
@@ -129,7 +129,7 @@ impl<'d> Definitions<'d> {
         if let Some(unions) = extensions::unions(object) {
             schema.insert("x-kubernetes-unions", unions);
         }
-        if object.map_type() == MapType::Atomic {
+        if object.map_type() == MapType::Atomic && object.atomic_in.contains(self.features.release()) {
             schema.insert("x-kubernetes-map-type", "atomic".into());
         } else if extensions::is_marked_granular(object) {
             schema.insert("x-kubernetes-map-type", "granular".into());
@@ -140,8 +140,7 @@ impl<'d> Definitions<'d> {
     fn field_schema(&mut self, definition: &str, field: &Field) -> Value {
         let mut schema = self.type_schema(field.schema());
         let mut keywords = JsonMap::new();
-        let published = self.descriptions.field(definition, field.name()).map(str::to_owned);
-        if let Some(text) = published.or_else(|| descriptions::of_gates(field.gates())) {
+        if let Some(text) = self.descriptions.field(definition, field.name()) {
             keywords.insert("description", text.into());
         }
 

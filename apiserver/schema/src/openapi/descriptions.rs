@@ -1,19 +1,13 @@
 //! Descriptions of the built-in types and their fields, from `catalog/descriptions.json`.
-//!
-//! That file is generated from the `k8s-openapi` crate. In a release that the crate lacks, a type that became stable is
-//! described as its beta version was, and a new field by its feature gate.
 
 use std::collections::HashMap;
 use std::io::Read;
 
 use crate::bug::OrReportBug;
-use crate::features::{Gate, Release};
+use crate::features::Release;
 
 /// gzip of the [`Texts`] by release. Each has only those that differ from the releases after it.
 static COMPRESSED: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptions.gz"));
-
-/// The parts of a definition's name that may precede `.v1.`, newest first.
-const BETA_VERSIONS: [&str; 2] = [".v1beta2.", ".v1beta1."];
 
 /// `{definition: {"": text, field: text}}`.
 type Texts = HashMap<String, HashMap<String, String>>;
@@ -50,12 +44,7 @@ impl Descriptions {
     }
 
     fn lookup(&self, definition: &str, field: &str) -> Option<&str> {
-        let beta = || {
-            BETA_VERSIONS
-                .iter()
-                .find_map(|version| self.0.get(&definition.replace(".v1.", version)))
-        };
-        self.0.get(definition).or_else(beta)?.get(field).map(String::as_str)
+        self.0.get(definition)?.get(field).map(String::as_str)
     }
 
     /// Describes the fields that all kinds share. List types are generic in `k8s-openapi` and have no descriptions.
@@ -67,12 +56,6 @@ impl Descriptions {
             _ => None,
         }
     }
-}
-
-/// Describes a field by the gates that it needs, if any.
-pub(super) fn of_gates(gates: &[Gate]) -> Option<String> {
-    let sentences: Vec<String> = gates.iter().map(|gate| format!("Requires the feature gate {gate}.")).collect();
-    (!sentences.is_empty()).then(|| sentences.join(" "))
 }
 
 /// The URL of the Kubernetes API conventions.

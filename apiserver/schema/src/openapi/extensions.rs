@@ -6,10 +6,11 @@ use crate::model::Object;
 use crate::{Map as JsonMap, Value, json};
 
 /// The structs that are unions, each with its discriminator. All other fields are the members.
-const UNIONS: [(&str, Option<&str>); 8] = [
+const UNIONS: [(&str, Option<&str>); 9] = [
     ("io.k8s.api.core.v1.AppArmorProfile", Some("type")),
     ("io.k8s.api.core.v1.PodSchedulingGroup", None),
     ("io.k8s.api.core.v1.SeccompProfile", Some("type")),
+    ("io.k8s.api.core.v1.SecurityProfileOCIBase", Some("type")),
     ("io.k8s.api.flowcontrol.v1.LimitResponse", Some("type")),
     ("io.k8s.api.flowcontrol.v1.PriorityLevelConfigurationSpec", Some("type")),
     ("io.k8s.api.flowcontrol.v1.Subject", Some("kind")),
@@ -37,7 +38,7 @@ pub(super) fn unions(object: &Object) -> Option<Value> {
     for field in object.fields().iter().filter(|field| Some(field.name()) != discriminator) {
         let mut go_name = String::new();
         capitalize(field.name(), &mut go_name);
-        members.insert(field.name().to_owned(), go_name.into());
+        members.insert(field.name().to_owned(), go_name.replace("Oci", "OCI").into());
     }
 
     let mut union = JsonMap::new();

@@ -515,14 +515,3 @@ fn descriptions_follow_the_release() {
         assert!(text.starts_with(start), "1.{minor}: {text}");
     }
 }
-
-#[test]
-fn what_has_no_description_is_described_by_its_beta_version_or_its_gate() {
-    let spec = |version: &str| format!("io.k8s.api.coordination.{version}.LeaseCandidateSpec");
-    let texts = field_descriptions(Release::LATEST, &[(&spec("v1"), "leaseName"), (&spec("v1beta1"), "leaseName")]);
-    assert!(texts[0].is_some());
-    assert_eq!(texts[0], texts[1]);
-
-    let by_gate = descriptions::of_gates(&[Gate::EmptyDirVolumeMode]);
-    assert_eq!(by_gate.as_deref(), Some("Requires the feature gate EmptyDirVolumeMode."));
-}

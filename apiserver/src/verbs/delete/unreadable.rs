@@ -38,13 +38,13 @@ pub async fn delete(request: &ResourceRequest<'_>, dry_run: bool) -> Result<Resp
         return Err(not_corrupt(request, &objects, objects.get(name).await?.is_some()));
     };
     if dry_run {
-        return Ok(api_response::deleted(request, name, ""));
+        return Ok(api_response::deleted(request, name, "", None));
     }
 
     let mut transaction = Transaction::default();
     transaction.add(PreconditionReason::Object, Txn::remove(objects.key(name), unreadable.revision));
     match transaction.commit(request).await {
-        Ok(_) => Ok(api_response::deleted(request, name, "")),
+        Ok(_) => Ok(api_response::deleted(request, name, "", None)),
         Err(AttemptError::Conflict { .. }) => Err(ApiError::modified(descriptor.group, descriptor.plural, name)),
         Err(AttemptError::Rejected(error) | AttemptError::Final(error)) => Err(error),
     }

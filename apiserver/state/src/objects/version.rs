@@ -1,5 +1,7 @@
 //! The `resourceVersion` of reads, which determines how fresh the cache must be.
 
+use kuorum_kinds::field::FieldError;
+use kuorum_schema::changes::Change;
 use std::time::Duration;
 
 use kuorum_apiserver_http::request::query::parse_uint;
@@ -13,9 +15,21 @@ use crate::context::ResourceRequest;
 /// How long a request waits for a future `resourceVersion`, as in kube-apiserver.
 const FUTURE_WAIT: Duration = Duration::from_secs(3);
 
-/// Parses the `resourceVersion` of a get or watch. Fails with 500 if it is not a number.
+/// Parses the `resourceVersion` of a watch. Fails with 500 if it is not a number.
 pub fn parse(text: &str) -> Result<u64, ApiError> {
     parse_uint(text).map_err(|error| ApiError::plain_500(format!("resourceVersion: Invalid value: {text:?}: {error}")))
+}
+
+/// Like [`parse`], for a get.
+pub fn parse_for_get(request: &ResourceRequest<'_>, text: &str) -> Result<u64, ApiError> {
+    if !request.app.features().has(Change::INVALID_VERSION_IN_GET) {
+        return parse(text);
+    }
+    parse_uint(text).map_err(|error| {
+        let descriptor = &request.kind.descriptor;
+        let cause = FieldError::invalid("resourceVersion", &text.into(), &error.to_string());
+        ApiError::invalid(descriptor.group, descriptor.plural, request.info.name(), &[cause])
+    })
 }
 
 /// Waits until the cache has reached `revision`. Fails with 504 on timeout.

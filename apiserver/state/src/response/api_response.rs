@@ -6,7 +6,9 @@ use kuorum_apiserver_http::request::negotiate::{Format, View};
 use kuorum_apiserver_http::response::{Response, respond};
 use kuorum_apiserver_http::status::{ApiError, Status, StatusDetails, go_package};
 use kuorum_kinds::kind::Kind;
+use kuorum_schema::changes::Change;
 use kuorum_schema::codec::stored;
+use kuorum_schema::features::Features;
 
 use crate::context::ResourceRequest;
 use crate::response::render::{Columns, Renderer};
@@ -63,7 +65,7 @@ pub fn object_of_kind(
 }
 
 /// Responds with `Status{Success}` for a deleted object.
-pub fn deleted(request: &ResourceRequest<'_>, name: &str, uid: &str) -> Response {
+pub fn deleted(request: &ResourceRequest<'_>, name: &str, uid: &str, revision: Option<u64>) -> Response {
     let details = StatusDetails {
         name: name.to_owned(),
         group: request.kind.descriptor.group.to_owned(),
@@ -71,12 +73,24 @@ pub fn deleted(request: &ResourceRequest<'_>, name: &str, uid: &str) -> Response
         uid: uid.to_owned(),
         ..StatusDetails::default()
     };
-    respond::json(StatusCode::OK, Status::success(Some(details)).to_json(), &request.accept)
+    respond::json(StatusCode::OK, Status::success(Some(details), shown(request, revision)).to_json(), &request.accept)
 }
 
 /// Responds with `Status{Success}` for an action (binding, eviction).
-pub fn success(request: &ResourceRequest<'_>, code: StatusCode) -> Response {
-    let mut status = Status::success(None);
+pub fn success(request: &ResourceRequest<'_>, code: StatusCode, revision: Option<u64>) -> Response {
+    let mut status = Status::success(None, shown(request, revision));
     status.code = code.as_u16();
     respond::json(code, status.to_json(), &request.accept)
+}
+
+fn shown(request: &ResourceRequest<'_>, revision: Option<u64>) -> Option<u64> {
+    revision.filter(|_| request.app.features().has(Change::REVISION_OF_DELETION))
+}
+
+/// Responds to a path that nothing serves.
+pub fn unknown_path(features: Features) -> Result<Response, ApiError> {
+    if features.has(Change::STATUS_FOR_UNKNOWN_PATHS) {
+        return Err(ApiError::page_not_found());
+    }
+    Ok(respond::page_not_found())
 }

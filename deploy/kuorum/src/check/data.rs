@@ -5,7 +5,6 @@ use std::collections::HashSet;
 use anyhow::Result;
 use kuorum_apiserver_options::Config;
 use kuorum_ctl::Survey;
-use kuorum_kinds::registry::Registry;
 use kuorum_migration::report::Reason;
 use kuorum_schema::features::Release;
 
@@ -77,7 +76,7 @@ pub fn check_release(inferred: Option<Release>, report: &mut Report) {
 fn unserved_resources(config: &Config, release: Release) -> Result<HashSet<String>> {
     let apis = config.apis().unwrap_or_default();
     let features = config.features(release);
-    let registry = Registry::build(features, &|descriptor| apis.serves(descriptor, features))?;
+    let registry = apis.registry(features)?;
     let served: HashSet<String> = registry.stored().map(|kind| kind.qualified_resource()).collect();
     Ok(registry
         .all_built_in_stored()

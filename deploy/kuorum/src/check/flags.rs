@@ -258,7 +258,7 @@ pub fn check_features(server: &Server, config: &Config, release: Option<Release>
         report.add(if is_needed { Blocker } else { Warning }, source, warning);
     }
 
-    apis.warnings(gates.apply(release))
+    apis.warnings(config.features(release))
         .iter()
         .for_each(|warning| report.add(Warning, source, warning));
 }

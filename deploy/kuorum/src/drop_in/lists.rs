@@ -6,10 +6,11 @@ use anyhow::{Result, ensure};
 use crate::command_line::CommandLine;
 
 /// kube-apiserver compares the items of these flags as they are written.
-const EXACT_ITEMS: [&str; 9] = [
+const EXACT_ITEMS: [&str; 10] = [
     "admission-control",
     "authorization-mode",
     "disable-admission-plugins",
+    "disable-pod-subresources",
     "enable-admission-plugins",
     "oidc-signing-algs",
     "service-account-key-file",

@@ -28,12 +28,19 @@ const MIGRATED_DRIVERS: [(Name, &str); 7] = [
     (Volume::VSPHERE_VOLUME, "csi.vsphere.vmware.com"),
 ];
 
+/// An audience for which the node needs a permission.
+pub struct Unreferenced<'a> {
+    audience: &'a str,
+    /// Why it is unknown whether the pod references it.
+    failure: Option<ApiError>,
+}
+
 /// Returns the TokenRequest's audience if the pod does not reference it. An empty audience means the API server.
 pub fn unreferenced_audience<'a>(
     review: &Review<'_>,
     request: &'a TokenRequest,
     pod: &Pod,
-) -> Result<Option<&'a str>, ApiError> {
+) -> Result<Option<Unreferenced<'a>>, ApiError> {
     let audience = match request.spec().audiences().as_slice() {
         [] => "",
         [one] => one.as_str().unwrap_or_default(),
@@ -41,16 +48,22 @@ pub fn unreferenced_audience<'a>(
     };
     match pod_references_audience(review, pod, audience) {
         Ok(true) => Ok(None),
-        Ok(false) => Ok(Some(audience)),
+        Ok(false) => Ok(Some(Unreferenced { audience, failure: None })),
         Err(error) => {
-            Err(review.forbidden(format!("error validating audience {audience:?}: {}", error.into_failure()?)))
+            let failure =
+                review.forbidden(format!("error validating audience {audience:?}: {}", error.into_failure()?));
+            if !review.request.app.features().has(Change::AUDIENCE_DESPITE_LOOKUP) {
+                return Err(failure);
+            }
+            Ok(Some(Unreferenced { audience, failure: Some(failure) }))
         }
     }
 }
 
 /// Checks that the node is authorized for an audience that the pod does not reference. In the authorization request the
 /// audience is the resource and the service account is the name.
-pub async fn authorize_audience(review: &Review<'_>, audience: &str) -> Result<(), ApiError> {
+pub async fn authorize_audience(review: &Review<'_>, unreferenced: Unreferenced<'_>) -> Result<(), ApiError> {
+    let Unreferenced { audience, failure } = unreferenced;
     let user = review.request.user;
     let attributes = Attributes {
         version: "v1",
@@ -60,6 +73,9 @@ pub async fn authorize_audience(review: &Review<'_>, audience: &str) -> Result<(
     };
     if review.request.base.authorize(&attributes).await?.is_allowed() {
         return Ok(());
+    }
+    if let Some(failure) = failure {
+        return Err(failure);
     }
 
     let name = &user.name;

@@ -70,7 +70,7 @@ pub fn check_request(
 
         let tracked: BTreeSet<&str> = tracked_resources(request, quota).collect();
         evaluator
-            .check_constraints(&tracked, object)
+            .check_constraints(&tracked, object, context.features)
             .map_err(|reason| QuotaError::Forbidden(format!("failed quota: {}: {reason}", quota.name)))?;
         if tracked.iter().any(|resource| !quota.used.contains_key(*resource)) {
             let names = tracked.into_iter().collect::<Vec<_>>().join(",");
@@ -125,8 +125,8 @@ pub fn check_request(
         let exceeds = |name: &str| used.get(name).zip(quota.hard.get(name)).is_some_and(|(used, hard)| used > hard);
         let exceeding = resource_list::filter_by_name(&requested, exceeds);
 
-        // A status update reports usage that already exists, so it is never rejected.
-        if !exceeding.is_empty() && request.subresource != "status" {
+        // A status update reports usage that already exists, unless the scheduler adds claims to a pod.
+        if !exceeding.is_empty() && (request.subresource != "status" || evaluator == Evaluator::Pods) {
             let format_exceeded = |quantities: &ResourceList| {
                 resource_list::format(&resource_list::filter_by_name(quantities, |name| exceeding.contains_key(name)))
             };

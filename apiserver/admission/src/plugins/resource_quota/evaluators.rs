@@ -12,6 +12,7 @@ use kuorum_kinds::resource_names::{CLAIM_RESOURCES, COMPUTE, SERVICE_RESOURCES, 
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{Container, PersistentVolumeClaim, Pod, PodAffinity, PodAffinityTerm, Service};
 use kuorum_schema::api::resource_v1::{DeviceSubRequest, ResourceClaim};
+use kuorum_schema::changes::Change;
 use kuorum_schema::features::Features;
 use kuorum_schema::quantity::{Format, Quantity};
 
@@ -102,6 +103,11 @@ impl Evaluator {
             return is_terminating(Pod::of(object)) != is_terminating(Pod::of(old));
         }
 
+        if let (Evaluator::Pods, Operation::Update, "status", Some(old)) = (self, operation, subresource, old) {
+            let [new, old] = [object, old].map(|pod| Pod::of(pod).status().extra_node_allocatable_resources().raw());
+            return new.is_set() && new != old;
+        }
+
         matches!(
             (self, operation, subresource),
             (_, Operation::Create, "")
@@ -169,14 +175,23 @@ impl Evaluator {
     }
 
     /// Checks that every container specifies the compute resources among `resources`. Upstream: `Constraints`.
-    pub fn check_constraints(self, resources: &BTreeSet<&str>, object: &Value) -> Result<(), String> {
-        if self != Evaluator::Pods || has_pod_level_resources(Pod::of(object)) {
+    pub fn check_constraints(
+        self,
+        resources: &BTreeSet<&str>,
+        object: &Value,
+        features: Features,
+    ) -> Result<(), String> {
+        let is_excused = !features.has(Change::QUOTA_FOLLOWS_POD_LEVEL) && has_pod_level_resources(Pod::of(object));
+        if self != Evaluator::Pods || is_excused {
             return Ok(());
         }
 
         let spec = Pod::of(object).spec();
         let mut missing: Vec<String> = Vec::new();
-        for resource in resources.iter().filter(|resource| COMPUTE.contains(resource)) {
+        for resource in resources
+            .iter()
+            .filter(|resource| COMPUTE.contains(resource) && !specifies(spec.resources(), resource))
+        {
             let unspecified: BTreeSet<&str> = spec
                 .containers()
                 .iter()

@@ -13,7 +13,20 @@ use kuorum_schema::yaml::YamlError;
 use super::mapping::{ClaimRule, Mapping, Mappings, UserRule};
 
 /// Algorithms that an issuer may sign with.
-const SIGNING_ALGORITHMS: [&str; 9] = ["RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "PS256", "PS384", "PS512"];
+const SIGNING_ALGORITHMS: [&str; 12] = [
+    "RS256",
+    "RS384",
+    "RS512",
+    "ES256",
+    "ES384",
+    "ES512",
+    "PS256",
+    "PS384",
+    "PS512",
+    "ML-DSA-44",
+    "ML-DSA-65",
+    "ML-DSA-87",
+];
 const GROUP: &str = "apiserver.config.k8s.io/";
 const VERSIONS: [&str; 3] = ["v1", "v1beta1", "v1alpha1"];
 

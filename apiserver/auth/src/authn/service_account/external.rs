@@ -28,7 +28,7 @@ pub mod proto {
 use proto::external_jwt_signer_client::ExternalJwtSignerClient;
 
 /// The algorithms that the signer may use.
-const ALGORITHMS: [&str; 4] = ["RS256", "ES256", "ES384", "ES512"];
+const ALGORITHMS: [&str; 7] = ["RS256", "ES256", "ES384", "ES512", "ML-DSA-44", "ML-DSA-65", "ML-DSA-87"];
 const KEY_ID_BYTES_MAX: usize = 1024;
 /// The timeout of one RPC.
 const TIMEOUT: Duration = Duration::from_secs(60);

@@ -269,8 +269,9 @@ clusterRoles:
   rules:
   - {verbs: [list, watch], groups: [""], resources: [endpoints, services]}
   - {verbs: [get, list, watch], groups: [""], resources: [nodes]}
+  - {verbs: [list, watch], groups: [networking.k8s.io], resources: [servicecidrs], when: {since: "1.38"}}
   - {verbs: [create, patch, update], groups: ["", events.k8s.io], resources: [events]}
-  - {verbs: [list, watch], groups: [networking.k8s.io], resources: [servicecidrs]}
+  - {verbs: [list, watch], groups: [networking.k8s.io], resources: [servicecidrs], when: {until: "1.37"}}
   - {verbs: [list, watch], groups: [discovery.k8s.io], resources: [endpointslices]}
 - name: system:persistent-volume-provisioner
   rules:
@@ -399,6 +400,15 @@ controllerRoles:
   - {verbs: [update], groups: [""], resources: [pods/finalizers]}
   - {verbs: [create, get, list, watch], groups: [""], resources: [persistentvolumeclaims]}
   - {verbs: [create, patch, update], groups: ["", events.k8s.io], resources: [events]}
+- name: evictionrequest-controller
+  when: {gate: EvictionRequestAPI, since: "1.38"}
+  rules:
+  - {verbs: [create, get, list, patch, update, watch], groups: [lifecycle.k8s.io], resources: [evictions]}
+  - {verbs: [patch, update], groups: [lifecycle.k8s.io], resources: [evictions/status]}
+  - {verbs: [get, list, watch], groups: [lifecycle.k8s.io], resources: [evictionrequests]}
+  - {verbs: [patch, update], groups: [lifecycle.k8s.io], resources: [evictionrequests/status]}
+  - {verbs: [get, list, watch], groups: [""], resources: [pods]}
+  - {verbs: [create, patch, update], groups: ["", events.k8s.io], resources: [events]}
 - name: expand-controller
   rules:
   - {verbs: [get, list, patch, update, watch], groups: [""], resources: [persistentvolumes]}
@@ -420,6 +430,14 @@ controllerRoles:
   - {verbs: [get, list, watch], groups: [custom.metrics.k8s.io], resources: ["*"]}
   - {verbs: [get, list, watch], groups: [external.metrics.k8s.io], resources: ["*"]}
   - {verbs: [create, patch, update], groups: ["", events.k8s.io], resources: [events]}
+- name: imperative-eviction-responder-controller
+  when: {gate: EvictionRequestAPI, since: "1.38"}
+  rules:
+  - {verbs: [get, list, watch], groups: [""], resources: [pods]}
+  - {verbs: [get, list, watch], groups: [lifecycle.k8s.io], resources: [evictions]}
+  - {verbs: [patch, update], groups: [lifecycle.k8s.io], resources: [evictions/status]}
+  - {verbs: [create], groups: [""], resources: [pods/eviction]}
+  - {verbs: [create, patch, update], groups: ["", events.k8s.io], resources: [events]}
 - name: job-controller
   rules:
   - {verbs: [get, list, patch, update, watch], groups: [batch], resources: [jobs]}
@@ -430,7 +448,11 @@ controllerRoles:
   - {verbs: [create, get, list, watch], groups: [scheduling.k8s.io], resources: [podgroups, workloads],
      when: {gate: WorkloadWithJob, until: "1.36"}}
   - {verbs: [create, get, list, patch, update, watch], groups: [scheduling.k8s.io], resources: [podgroups, workloads],
-     when: {gate: WorkloadWithJob, since: "1.37"}}
+     when: {gate: WorkloadWithJob, since: "1.37", until: "1.37"}}
+  - {verbs: [create, get, list, patch, update, watch], groups: [scheduling.k8s.io], resources: [workloads],
+     when: {gate: WorkloadWithJob, since: "1.38"}}
+  - {verbs: [create, delete, get, list, patch, update, watch], groups: [scheduling.k8s.io], resources: [podgroups],
+     when: {gate: WorkloadWithJob, since: "1.38"}}
 - name: kube-apiserver-serving-clustertrustbundle-publisher
   when: {gate: ClusterTrustBundle}
   rules:
@@ -472,6 +494,8 @@ controllerRoles:
   rules:
   - {verbs: [get, list, update, watch], groups: [scheduling.k8s.io], resources: [podgroups]}
   - {verbs: [get, list, watch], groups: [""], resources: [pods]}
+  - {verbs: [get, list, update, watch], groups: [scheduling.k8s.io], resources: [compositepodgroups],
+     when: {gate: CompositePodGroup, since: "1.38"}}
 - name: pod-garbage-collector
   rules:
   - {verbs: [delete, list, watch], groups: [""], resources: [pods]}

@@ -5,6 +5,7 @@ use kuorum_schema::api::apps_v1::{
 };
 
 use super::workload;
+use crate::delegation;
 use crate::equality::equal;
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Context, Hooks};
@@ -125,13 +126,24 @@ fn desired_state_changed(new: &Deployment, old: &Deployment) -> bool {
 fn validate_create(deployment: &Deployment, context: &Context) -> Errors {
     let mut errors = Errors::new();
     validate_spec(deployment, &context.pod_options(None), &mut errors);
+    delegation::validate(
+        deployment.metadata(),
+        None,
+        context.features,
+        &Path::new("metadata.annotations"),
+        &mut errors,
+    );
     errors
 }
 
 /// Upstream: `ValidateDeploymentUpdate`, `ValidateDeploymentStatusUpdate`.
 fn validate_update(new: &Deployment, old: &Deployment, context: &Context) -> Errors {
     let mut errors = Errors::new();
+    let validate_delegation = |errors: &mut Errors| {
+        delegation::validate_unchanged(&delegation::PAIR, new.metadata(), old.metadata(), context.features, errors);
+    };
     if context.subresource == "status" {
+        validate_delegation(&mut errors);
         let counters = [
             DeploymentStatus::OBSERVED_GENERATION,
             DeploymentStatus::REPLICAS,
@@ -156,6 +168,7 @@ fn validate_update(new: &Deployment, old: &Deployment, context: &Context) -> Err
     }
 
     validate_spec(new, &context.pod_options(Some(old.spec().template())), &mut errors);
+    validate_delegation(&mut errors);
     workload::validate_selector_unchanged(new.spec().selector(), old.spec().selector(), &mut errors);
     errors
 }

@@ -6,6 +6,7 @@ use kuorum_schema::api::apps_v1::{ReplicaSet, ReplicaSetSpec, ReplicaSetStatus};
 use kuorum_schema::{Value, object};
 
 use super::workload;
+use crate::delegation;
 use crate::field::Errors;
 use crate::hooks::{Context, Hooks};
 use crate::path::Path;
@@ -76,15 +77,19 @@ pub fn prepare_create(set: &mut ReplicaSet, _: &Context) {
 fn validate_create(set: &ReplicaSet, context: &Context) -> Errors {
     let mut errors = Errors::new();
     validate_spec(set, &context.pod_options(None), &mut errors);
+    delegation::validate(set.metadata(), None, context.features, &Path::new("metadata.annotations"), &mut errors);
     errors
 }
 
 /// Upstream: `ValidateReplicaSetUpdate`, `ValidateReplicaSetStatusUpdate`.
 fn validate_update(new: &ReplicaSet, old: &ReplicaSet, context: &Context) -> Errors {
-    if context.subresource == "status" {
-        return validate_status(new.status());
-    }
     let mut errors = Errors::new();
+    delegation::validate_unchanged(&delegation::PAIR, new.metadata(), old.metadata(), context.features, &mut errors);
+    if context.subresource == "status" {
+        errors.append(&mut validate_status(new.status()));
+        return errors;
+    }
+
     validate_spec(new, &context.pod_options(Some(old.spec().template())), &mut errors);
     workload::validate_selector_unchanged(new.spec().selector(), old.spec().selector(), &mut errors);
     errors

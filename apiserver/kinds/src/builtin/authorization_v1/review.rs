@@ -5,8 +5,9 @@ use kuorum_schema::api::meta_v1::{LabelSelectorRequirement, ObjectMeta};
 use kuorum_schema::changes::Change;
 use kuorum_schema::features::Features;
 use kuorum_schema::value::Key;
-use kuorum_schema::{Value, json};
+use kuorum_schema::{Value, catalog, json};
 
+use crate::declarative;
 use crate::field::{Errors, FieldError};
 use crate::label_selector;
 use crate::path::Path;
@@ -16,6 +17,17 @@ const EXACTLY_ONE: &str = "exactly one of nonResourceAttributes or resourceAttri
 /// Validates an access review of the given kind. `metadata` renders the metadata for error messages. Upstream:
 /// `ValidateSubjectAccessReview`, `ValidateSelfSubjectAccessReview`, `ValidateLocalSubjectAccessReview`.
 pub fn validate(kind: &str, review: &Value, features: Features, metadata: impl FnOnce() -> String) -> Errors {
+    let mut errors = validate_by_hand(kind, review, features, metadata);
+    // The tags of these kinds all have twins.
+    if !errors.is_empty()
+        && let Some(schema) = catalog().kind("authorization.k8s.io", "v1", kind)
+    {
+        declarative::validate(&schema, review, None, features, &mut errors);
+    }
+    errors
+}
+
+fn validate_by_hand(kind: &str, review: &Value, features: Features, metadata: impl FnOnce() -> String) -> Errors {
     let review = SubjectAccessReview::of(review);
     let mut errors = Errors::new();
     let spec = review.spec();

@@ -7,7 +7,6 @@ use super::{job, schedule, validate};
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Context, Hooks};
 use crate::path::Path;
-use crate::pod_template::validate::Options;
 use crate::table::{self, AGE, CONTAINERS, IMAGES, NAME, TablePrinter};
 use crate::validators::{non_negative, required_one_of};
 
@@ -91,9 +90,14 @@ fn validate_cron(cron: &CronJob, old: Option<&CronJob>, context: &Context) -> Er
     }
 
     required_one_of(spec, CronJobSpec::CONCURRENCY_POLICY, &["Allow", "Forbid", "Replace"], &path, &mut errors);
-    let old_template = old.map(|old| old.spec().job_template().spec().template());
-    let options = context.pod_options(old_template);
-    validate_job_template(spec.job_template(), &options, &path.child(CronJobSpec::JOB_TEMPLATE), &mut errors);
+    let old_template = old.map(|old| old.spec().job_template());
+    validate_job_template(
+        spec.job_template(),
+        old_template,
+        context,
+        &path.child(CronJobSpec::JOB_TEMPLATE),
+        &mut errors,
+    );
     non_negative(spec, CronJobSpec::SUCCESSFUL_JOBS_HISTORY_LIMIT, &path, &mut errors);
     non_negative(spec, CronJobSpec::FAILED_JOBS_HISTORY_LIMIT, &path, &mut errors);
 
@@ -147,10 +151,17 @@ fn warnings(cron: &CronJob, old: Option<&CronJob>) -> Vec<String> {
 }
 
 /// Upstream: `ValidateJobTemplateSpec`.
-fn validate_job_template(template: &JobTemplateSpec, options: &Options, path: &Path, errors: &mut Errors) {
+fn validate_job_template(
+    template: &JobTemplateSpec,
+    old: Option<&JobTemplateSpec>,
+    context: &Context,
+    path: &Path,
+    errors: &mut Errors,
+) {
     let spec = template.spec();
     let path = path.child(JobTemplateSpec::SPEC);
-    validate::validate_job_spec(spec, options, &path, errors);
+    validate::validate_job_spec(spec, &context.pod_options(old.map(|old| old.spec().template())), &path, errors);
+    super::job_scheduling::validate_delegation(template, old, context.features, "spec.jobTemplate.", errors);
     if spec.selector().is_object() {
         let rendered = crate::label_selector::render(spec.selector());
         errors.push(FieldError::invalid_rendered(

@@ -1,12 +1,13 @@
 //! Defaulting, strategy hooks and table printer for Job.
 
-use kuorum_schema::api::batch_v1::{Job, JobSpec};
+use kuorum_schema::api::batch_v1::{Job, JobSpec, JobTemplateSpec};
 use kuorum_schema::api::meta_v1::ObjectMeta;
 use kuorum_schema::changes::Change;
 use kuorum_schema::names;
 use kuorum_schema::value::ToValue;
 
 use super::{job_scheduling, job_status, job_update, validate};
+use crate::delegation;
 use crate::descriptor::SelectableField;
 use crate::field::{Errors, name_is_dns_subdomain};
 use crate::hooks::{Context, Hooks};
@@ -190,6 +191,7 @@ fn validate_job(job: &Job, old: Option<&Job>, context: &Context) -> Errors {
     let mut errors = Errors::new();
     validate::validate_generated_selector(job, prefixed, &mut errors);
     validate_spec_and_selector(job, old, context, &mut errors);
+    job_scheduling::validate_delegation(JobTemplateSpec::of(job), None, context.features, "", &mut errors);
     validate::validate_name_with_index(job, &mut errors);
     errors
 }
@@ -221,14 +223,22 @@ fn revalidate(new: &Job, old: Option<&Job>, context: &Context) -> Errors {
 
 /// Upstream: `ValidateJobUpdate`, `ValidateJobUpdateStatus`.
 fn validate_update(new: &Job, old: &Job, context: &Context) -> Errors {
+    let mut errors = Errors::new();
+    let validate_annotations = |errors: &mut Errors| {
+        let [workload, template] = delegation::PAIR;
+        let keys = [workload, template, delegation::PARENT];
+        delegation::validate_unchanged(&keys, new.metadata(), old.metadata(), context.features, errors);
+    };
     if context.subresource == "status" {
-        return job_status::validate(new, old);
+        validate_annotations(&mut errors);
+        errors.append(&mut job_status::validate(new, old));
+        return errors;
     }
 
-    let mut errors = Errors::new();
     validate_spec_and_selector(new, Some(old), context, &mut errors);
     job_update::validate(new, old, context.features, &mut errors);
     job_scheduling::validate_update(new.spec(), old.spec(), &mut errors);
+    validate_annotations(&mut errors);
     if context.features.has(Change::SINGLE_JOB_VALIDATION) {
         validate::validate_name_with_index(new, &mut errors);
     }

@@ -1,13 +1,17 @@
 //! Validation of a Job's `scheduling`, from which the Job controller builds a Workload and a PodGroup.
 
 use kuorum_schema::Value;
-use kuorum_schema::api::batch_v1::JobSpec;
+use kuorum_schema::api::batch_v1::{JobSpec, JobTemplateSpec};
+use kuorum_schema::changes::Change;
+use kuorum_schema::features::Features;
 
+use crate::delegation;
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
+use crate::pod_template::validate::Options;
 
 /// Checks the rules that relate several fields. Upstream: `validateGangMinCount`, `validateJobScheduling`.
-pub fn validate(spec: &JobSpec, path: &Path, errors: &mut Errors) {
+pub fn validate(spec: &JobSpec, options: &Options, path: &Path, errors: &mut Errors) {
     let Some(scheduling) = spec.scheduling().present() else { return };
     let policy = scheduling.scheduling_policy();
     let parallelism = spec.parallelism().unwrap_or(1);
@@ -20,11 +24,48 @@ pub fn validate(spec: &JobSpec, path: &Path, errors: &mut Errors) {
         ));
     }
 
+    if options.features.has(Change::DELEGATION_ANNOTATIONS)
+        && spec.template().spec().scheduling_group().is_object()
+        && !options.old.spec().scheduling_group().is_object()
+    {
+        let detail = "must not be set together with template.spec.schedulingGroup";
+        errors.push(FieldError::invalid_without_value(path.child(JobSpec::SCHEDULING), detail));
+    }
+
     let is_basic = policy.is_null() || policy["basic"].is_object();
     if is_basic && scheduling.disruption_mode()["all"].is_object() {
         let detail = "the disruptionMode `all` is not supported with the Basic scheduling policy";
         errors.push(FieldError::invalid(path.child("scheduling.disruptionMode"), &"".into(), detail));
     }
+}
+
+/// Validates the annotations of a Job or of its template, whose fields have `prefix` in errors.
+pub fn validate_delegation(
+    job: &JobTemplateSpec,
+    old: Option<&JobTemplateSpec>,
+    features: Features,
+    prefix: &str,
+    errors: &mut Errors,
+) {
+    if job.spec().scheduling().is_object() {
+        let old = old
+            .filter(|old| old.spec().scheduling().is_object())
+            .map(JobTemplateSpec::metadata);
+        errors.extend(delegation::forbid_scheduling(
+            job.metadata(),
+            old,
+            features,
+            Path::new(&format!("{prefix}spec.scheduling")),
+        ));
+    }
+    let annotations = format!("{prefix}metadata.annotations");
+    delegation::validate(
+        job.metadata(),
+        old.map(JobTemplateSpec::metadata),
+        features,
+        &Path::new(&annotations),
+        errors,
+    );
 }
 
 /// Forbids a Job to switch between the basic and the gang policy. Upstream: `validateJobSchedulingUpdate`.
@@ -66,7 +107,7 @@ mod tests {
             let spec = JobSpec::of(&new);
             let old = old.as_ref().map(JobSpec::of);
             let mut errors = Errors::new();
-            validate(spec, &Path::SPEC, &mut errors);
+            validate(spec, &crate::hooks::Context::default().pod_options(None), &Path::SPEC, &mut errors);
             old.into_iter().for_each(|old| validate_update(spec, old, &mut errors));
             let old_job = old.map(|old| json!({"spec": **old}));
             declarative::validate(&schema, &json!({"spec": new}), old_job.as_ref(), features, &mut errors);

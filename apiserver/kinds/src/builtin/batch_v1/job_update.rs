@@ -31,7 +31,7 @@ pub fn validate(new: &Job, old: &Job, features: Features, errors: &mut Errors) {
         errors.push(FieldError::invalid("spec.completions", &completions.into(), detail));
     }
 
-    validate_field_unchanged(spec, before, JobSpec::SELECTOR, errors);
+    validate_field_unchanged(spec, before, JobSpec::SELECTOR, features, errors);
     validate_template_update(spec.template(), old, features, errors);
     for key in [
         JobSpec::COMPLETION_MODE,
@@ -40,11 +40,11 @@ pub fn validate(new: &Job, old: &Job, features: Features, errors: &mut Errors) {
         JobSpec::MANAGED_BY,
         JobSpec::SUCCESS_POLICY,
     ] {
-        validate_field_unchanged(spec, before, key, errors);
+        validate_field_unchanged(spec, before, key, features, errors);
     }
 }
 
-fn validate_field_unchanged(spec: &JobSpec, before: &JobSpec, key: Name, errors: &mut Errors) {
+fn validate_field_unchanged(spec: &JobSpec, before: &JobSpec, key: Name, features: Features, errors: &mut Errors) {
     let value = &spec[key];
     if equal_field(spec, before, key) {
         return;
@@ -52,7 +52,7 @@ fn validate_field_unchanged(spec: &JobSpec, before: &JobSpec, key: Name, errors:
 
     let rendered = match key {
         JobSpec::SELECTOR if value.is_object() => crate::label_selector::render(spec.selector()),
-        JobSpec::POD_FAILURE_POLICY => crate::internal::render("PodFailurePolicy", value),
+        JobSpec::POD_FAILURE_POLICY => crate::internal::render_in(features.release(), "PodFailurePolicy", value),
         JobSpec::SUCCESS_POLICY => crate::internal::render("SuccessPolicy", value),
         _ => as_json(value),
     };

@@ -68,7 +68,7 @@ pub fn validate_job_spec(spec: &JobSpec, options: &Options, path: &Path, errors:
         &["Failed", "TerminatingOrFailed"]
     };
     optional_one_of(spec, JobSpec::POD_REPLACEMENT_POLICY, replacements, path, errors);
-    job_scheduling::validate(spec, path, errors);
+    job_scheduling::validate(spec, options, path, errors);
 
     let template_path = path.child(JobSpec::TEMPLATE);
     validate::validate_template(spec.template(), options, &template_path, errors);

@@ -3,11 +3,13 @@
 
 use std::collections::HashSet;
 
-use kuorum_certificates::pem;
+use kuorum_certificates::{pem, request_key, verify_request};
 use kuorum_schema::api::Items;
 use kuorum_schema::api::certificates_v1::{
     CertificateSigningRequest as Csr, CertificateSigningRequestCondition, CertificateSigningRequestSpec,
 };
+use kuorum_schema::changes::Change;
+use kuorum_schema::features::Gate;
 
 use crate::field::{Errors, FieldError};
 use crate::hooks::Context;
@@ -48,19 +50,26 @@ const SECONDS_MIN: i64 = 600;
 const DECISIONS: [&str; 3] = ["Approved", "Denied", "Failed"];
 
 /// Upstream: `ValidateCertificateSigningRequestCreate`.
-pub fn create(csr: &Csr, _: &Context) -> Errors {
+pub fn create(csr: &Csr, context: &Context) -> Errors {
     let mut errors = Errors::new();
     let spec = csr.spec();
     let path = Path::SPEC;
-    if let Err(detail) = validate_request(spec.request()) {
-        errors.push(FieldError::invalid(
-            path.child(CertificateSigningRequestSpec::REQUEST),
-            spec.as_sent(CertificateSigningRequestSpec::REQUEST),
-            &detail,
-        ));
-    }
+    let invalid_request = |detail: &str| {
+        let request = CertificateSigningRequestSpec::REQUEST;
+        FieldError::invalid(path.child(request), spec.as_sent(request), detail)
+    };
+    let request = validate_request(spec.request());
+    errors.extend(request.as_ref().err().map(|detail| invalid_request(detail)));
 
-    validate_usages(spec.usages(), &path.child(CertificateSigningRequestSpec::USAGES), &mut errors);
+    let usages = path.child(CertificateSigningRequestSpec::USAGES);
+    validate_usages(spec.usages(), &usages, &mut errors);
+    if request.is_ok_and(|der| request_key(&der).is_ok_and(|key| key.is_ml_dsa())) {
+        if context.features.enabled(Gate::CertificateSigningRequestMLDSA) {
+            validate_ml_dsa_usages(spec, &usages, &mut errors);
+        } else {
+            errors.push(invalid_request("ML-DSA keys cannot be used for requests"));
+        }
+    }
     let signer = spec.signer_name();
     if signer == LEGACY_SIGNER {
         let detail = "the legacy signerName is not allowed via this API version";
@@ -97,8 +106,8 @@ fn validate_status(csr: &Csr, old: &Csr) -> Errors {
     errors
 }
 
-/// Upstream: `validateCSR`.
-fn validate_request(encoded: &str) -> Result<(), String> {
+/// Returns the request in DER. Upstream: `validateCSR`.
+fn validate_request(encoded: &str) -> Result<Vec<u8>, String> {
     let text = pem::decoded(encoded);
     let block = pem::blocks(&text)
         .into_iter()
@@ -111,7 +120,8 @@ fn validate_request(encoded: &str) -> Result<(), String> {
     if text.matches("-----BEGIN CERTIFICATE REQUEST").count() > 1 {
         return Err("must contain only one CERTIFICATE REQUEST PEM block".to_owned());
     }
-    kuorum_certificates::verify_request(&block.bytes).map_err(|error| error.to_string())
+    verify_request(&block.bytes).map_err(|error| error.to_string())?;
+    Ok(block.bytes)
 }
 
 /// Requires an issued certificate to be empty or a chain of PEM blocks. Upstream: `validateCertificate`.
@@ -155,6 +165,22 @@ fn validate_usages(usages: Items<&str>, path: &Path, errors: &mut Errors) {
     let mut seen = HashSet::new();
     for (i, usage) in usages.iter().enumerate().filter(|(_, usage)| !seen.insert(*usage)) {
         errors.push(FieldError::duplicate(path.index(i), &usage.into()));
+    }
+}
+
+/// An ML-DSA key can only sign.
+fn validate_ml_dsa_usages(spec: &CertificateSigningRequestSpec, path: &Path, errors: &mut Errors) {
+    const OTHER: [&str; 5] =
+        ["data encipherment", "decipher only", "encipher only", "key agreement", "key encipherment"];
+    const SIGNING: [&str; 4] = ["cert sign", "content commitment", "crl sign", "digital signature"];
+
+    for (i, usage) in spec.usages().iter().enumerate().filter(|(_, usage)| OTHER.contains(usage)) {
+        let detail = format!("When using ML-DSA keys, the usages [{}] are not allowed", OTHER.join(" "));
+        errors.push(FieldError::invalid(path.index(i), &usage.into(), &detail));
+    }
+    if !spec.usages().iter().any(|usage| SIGNING.contains(&usage)) {
+        let detail = format!("When using ML-DSA keys, at least one of [{}] usages are required", SIGNING.join(" "));
+        errors.push(FieldError::invalid(path, spec.as_sent(CertificateSigningRequestSpec::USAGES), &detail));
     }
 }
 
@@ -204,6 +230,10 @@ fn validate_conditions(csr: &Csr, old: &Csr, errors: &mut Errors) {
 /// Upstream: `ValidateCertificateSigningRequestUpdate`, `ValidateCertificateSigningRequestStatusUpdate`,
 /// `ValidateCertificateSigningRequestApprovalUpdate`.
 pub fn update(new: &Csr, old: &Csr, context: &Context) -> Errors {
+    if context.subresource.is_empty() && context.features.has(Change::UNCHECKED_CSR_ON_UPDATE) {
+        return Errors::new();
+    }
+
     // An update cannot change the spec, which may have the legacy signer or the usages that v1beta1 allowed.
     let mut errors = validate_status(new, old);
     let count = |csr: &Csr, kind: &str| {

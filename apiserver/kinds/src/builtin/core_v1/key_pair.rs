@@ -2,6 +2,7 @@
 //!
 //! Only public parts are compared. A private key that does not embed its public part is assumed to match.
 
+use kuorum_certificates::MlDsa;
 use kuorum_certificates::pem::{self, Block};
 use kuorum_schema::der::{self, INTEGER, OCTET_STRING, OID, SEQUENCE, bits, element};
 
@@ -14,6 +15,7 @@ enum Algorithm {
     Rsa,
     Elliptic,
     Ed25519,
+    MlDsa(MlDsa),
 }
 
 /// A key's algorithm and, if the encoding includes it, its public part.
@@ -81,7 +83,7 @@ fn algorithm(identifier: &[u8]) -> Option<Algorithm> {
         der::OID_RSA => Some(Algorithm::Rsa),
         der::OID_EC => Some(Algorithm::Elliptic),
         der::OID_ED25519 => Some(Algorithm::Ed25519),
-        _ => None,
+        other => MlDsa::from_oid(other).map(Algorithm::MlDsa),
     }
 }
 
@@ -127,7 +129,7 @@ fn private_key(der: &[u8]) -> Option<Key<'_>> {
 
     let (wrapped, _) = element(rest, OCTET_STRING)?;
     match algorithm(identifier)? {
-        Algorithm::Ed25519 => Some(Key { algorithm: Algorithm::Ed25519, public: None }),
+        algorithm @ (Algorithm::Ed25519 | Algorithm::MlDsa(_)) => Some(Key { algorithm, public: None }),
         _ => bare_key(element(element(wrapped, SEQUENCE)?.0, INTEGER)?.1),
     }
 }

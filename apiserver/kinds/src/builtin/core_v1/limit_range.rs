@@ -4,6 +4,8 @@ use std::collections::HashSet;
 
 use kuorum_schema::api::Entries;
 use kuorum_schema::api::core_v1::{LimitRange, LimitRangeItem};
+use kuorum_schema::changes::Change;
+use kuorum_schema::features::Features;
 use kuorum_schema::quantity::Quantity;
 use kuorum_schema::value::Name;
 
@@ -13,12 +15,13 @@ use crate::metadata::Pass;
 use crate::path::Path;
 use crate::pod_template::resources::{quantity, round_up};
 use crate::pod_template::validate::{is_overcommitable, validate_container_resource_name, validate_resource_name};
+use crate::resource_names::is_limit_only;
 
 pub const HOOKS: Hooks<LimitRange> = Hooks {
     default: Some(default),
     prepare_create: Some(|range, _| name_if_unnamed(range)),
-    validate_create: Some(|range, _| validate(range)),
-    validate_update: Some(|new, _, _| validate(new)),
+    validate_create: Some(|range, context| validate(range, context.features)),
+    validate_update: Some(|new, _, context| validate(new, context.features)),
     update_passes: &[Pass::MetadataCreate],
     ..Hooks::NONE
 };
@@ -71,7 +74,7 @@ fn copy_missing(limit: &mut LimitRangeItem, from: Name, to: Name) {
 const TYPES: [&str; 3] = ["Pod", "Container", "PersistentVolumeClaim"];
 
 /// Upstream: `ValidateLimitRange`.
-fn validate(range: &LimitRange) -> Errors {
+fn validate(range: &LimitRange, features: Features) -> Errors {
     let mut errors = Errors::new();
     let list = Path::new("spec.limits");
     let mut seen: HashSet<&str> = HashSet::new();
@@ -95,12 +98,12 @@ fn validate(range: &LimitRange) -> Errors {
         if !seen.insert(kind) {
             errors.push(FieldError::duplicate(path.child(LimitRangeItem::TYPE), &kind.into()));
         }
-        validate_item(limit, kind, &path, &mut errors);
+        validate_item(limit, kind, features, &path, &mut errors);
     }
     errors
 }
 
-fn validate_item(limit: &LimitRangeItem, kind: &str, path: &Path, errors: &mut Errors) {
+fn validate_item(limit: &LimitRangeItem, kind: &str, features: Features, path: &Path, errors: &mut Errors) {
     let is_forbidden =
         |list| kind == "Pod" && matches!(list, LimitRangeItem::DEFAULT | LimitRangeItem::DEFAULT_REQUEST);
     let names_in = |list: Name| Entries::<&str>::of(&limit[list]).keys();
@@ -125,6 +128,11 @@ fn validate_item(limit: &LimitRangeItem, kind: &str, path: &Path, errors: &mut E
 
         for name in names_in(list) {
             match kind {
+                _ if is_limit_only(name) && features.has(Change::LIMIT_ONLY_RESOURCES) => {
+                    let detail =
+                        format!("{name} may only be specified in pod and container limits, not in a LimitRange");
+                    errors.push(FieldError::forbidden(field_path.key(name), &detail));
+                }
                 "Container" | "Pod" => validate_container_resource_name(name, &field_path.key(name), errors),
                 _ => validate_resource_name(name, &field_path.key(name), errors),
             }
@@ -233,7 +241,7 @@ mod tests {
             ),
             (json!({"type": "Pod", "max": {"cpu": "1"}, "default": {"cpu": "2"}}), vec!["spec.limits[0].default"]),
         ] {
-            let errors = validate(LimitRange::of(&json!({"spec": {"limits": [limit]}})));
+            let errors = validate(LimitRange::of(&json!({"spec": {"limits": [limit]}})), Features::default());
             assert_eq!(errors.iter().map(|error| error.field.as_str()).collect::<Vec<_>>(), fields, "{limit}");
         }
     }

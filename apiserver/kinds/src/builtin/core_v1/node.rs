@@ -14,6 +14,7 @@ use kuorum_schema::patch::gofmt::quote;
 
 use super::node_annotations;
 use crate::descriptor::{ResourceDescriptor, SelectableField};
+use crate::field::Origin;
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Context, Hooks};
 use crate::internal;
@@ -285,7 +286,10 @@ fn validate_set_once_fields(new: &Node, old: &Node, features: Features, errors: 
     let cidr_changed =
         || FieldError::forbidden("spec.podCIDRs", "node updates may not change podCIDR except from \"\" to valid");
 
-    if !before.is_empty() && after.len() != before.len() {
+    let has_one_error = features.has(Change::SINGLE_POD_CIDR_ERROR);
+    if has_one_error && !before.is_empty() && after.is_empty() {
+        errors.push(FieldError::invalid("spec.podCIDRs", &Value::Null, "field cannot be cleared once set"));
+    } else if !before.is_empty() && (after.len() != before.len() || (has_one_error && !after.iter().eq(before))) {
         errors.push(cidr_changed());
     } else {
         errors.extend(
@@ -299,7 +303,7 @@ fn validate_set_once_fields(new: &Node, old: &Node, features: Features, errors: 
 
     let provider = old.spec().provider_id();
     if !provider.is_empty() && provider != new.spec().provider_id() {
-        errors.push(provider_changed(new.spec().provider_id(), features));
+        errors.push(provider_changed(new.spec().provider_id(), features).with_origin(Origin::Change));
     }
 }
 

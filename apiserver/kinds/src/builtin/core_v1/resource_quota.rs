@@ -5,6 +5,7 @@ use std::iter::repeat_n;
 
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{ResourceQuota, ResourceQuotaSpec, ScopedResourceSelectorRequirement};
+use kuorum_schema::changes::Change;
 
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Context, Hooks};
@@ -17,7 +18,7 @@ use crate::table::{self, AGE, NAME, TablePrinter};
 
 pub const HOOKS: Hooks<ResourceQuota> = Hooks {
     default: Some(default),
-    validate_create: Some(|quota, _| validate(quota)),
+    validate_create: Some(|quota, _| validate(quota, &[])),
     validate_update: Some(validate_update),
     warnings: Some(|quota, old| if old.is_none() { warnings(quota) } else { Vec::new() }),
     table: Some(TABLE),
@@ -130,11 +131,11 @@ fn count_conflicts(scopes: &[&str]) -> usize {
 }
 
 /// Upstream: `ValidateResourceQuotaSpec`.
-fn validate(quota: &ResourceQuota) -> Errors {
+fn validate(quota: &ResourceQuota, stored: &[&Value]) -> Errors {
     let mut errors = Errors::new();
     let spec = quota.spec();
     let path = Path::SPEC;
-    validate_resource_list(spec.hard().raw(), &path.child(ResourceQuotaSpec::HARD), &mut errors);
+    validate_resource_list(spec.hard().raw(), stored, &path.child(ResourceQuotaSpec::HARD), &mut errors);
     validate_scopes(spec, &path, &mut errors);
     validate_scope_selector(spec, &path, &mut errors);
     errors
@@ -142,14 +143,21 @@ fn validate(quota: &ResourceQuota) -> Errors {
 
 /// Upstream: `ValidateResourceQuotaUpdate`, `ValidateResourceQuotaStatusUpdate`.
 fn validate_update(new: &ResourceQuota, old: &ResourceQuota, context: &Context) -> Errors {
+    let stored = if context.features.has(Change::QUOTA_VALUE_RATCHET) {
+        old
+    } else {
+        ResourceQuota::of(&Value::Null)
+    };
+    let [wanted, hard, used] =
+        [stored.spec().hard(), stored.status().hard(), stored.status().used()].map(|list| list.raw());
     if context.subresource == "status" {
         let mut errors = Errors::new();
-        validate_resource_list(new.status().hard().raw(), &Path::new("status.hard"), &mut errors);
-        validate_resource_list(new.status().used().raw(), &Path::new("status.used"), &mut errors);
+        validate_resource_list(new.status().hard().raw(), &[hard, wanted], &Path::new("status.hard"), &mut errors);
+        validate_resource_list(new.status().used().raw(), &[used], &Path::new("status.used"), &mut errors);
         return errors;
     }
 
-    let mut errors = validate(new);
+    let mut errors = validate(new, &[wanted]);
     let [after, before] = [new, old].map(|quota| quota.spec().scopes().iter().collect::<HashSet<_>>());
     if after != before {
         errors.push(FieldError::invalid(
@@ -161,7 +169,8 @@ fn validate_update(new: &ResourceQuota, old: &ResourceQuota, context: &Context) 
     errors
 }
 
-fn validate_resource_list(list: &Value, path: &Path, errors: &mut Errors) {
+/// A quantity that one of the `stored` lists has is not checked.
+fn validate_resource_list(list: &Value, stored: &[&Value], path: &Path, errors: &mut Errors) {
     for (name, value) in list.as_object().into_iter().flatten() {
         let field_path = path.key(name);
         validate_resource_name(name, &field_path, errors);
@@ -172,7 +181,12 @@ fn validate_resource_list(list: &Value, path: &Path, errors: &mut Errors) {
                 "must be a standard resource for quota",
             ));
         }
-        validate_quantity(name, value, &field_path, errors);
+        if stored
+            .iter()
+            .all(|list| resources::quantity(&list[name]) != resources::quantity(value))
+        {
+            validate_quantity(name, value, &field_path, errors);
+        }
     }
 }
 

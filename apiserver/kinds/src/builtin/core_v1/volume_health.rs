@@ -10,22 +10,32 @@ use crate::conditions::validate_reason_format;
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
 
-/// Requires each report to name one of the pod's volumes. Upstream: `validatePodVolumeHealth`.
+/// Requires each report to name one of the pod's volumes. Upstream: `validatePodVolumeStatuses`.
 pub fn validate_pod(pod: &Pod, errors: &mut Errors) {
     let reports = pod.status().volume_health();
-    if reports.is_empty() {
+    let statuses = pod.status().volume_statuses();
+    if reports.is_empty() && statuses.is_empty() {
         return;
     }
 
     let volumes: HashSet<&str> = pod.spec().volumes().iter().map(Volume::name).collect();
+    let unknown = |name: &str, path: Path| {
+        let is_unknown = !name.is_empty() && !volumes.contains(name);
+        is_unknown.then(|| FieldError::not_found(path.child(PodVolumeHealth::NAME), &name.into()))
+    };
+
     let list = Path::STATUS.child(PodStatus::VOLUME_HEALTH);
     for (i, report) in reports.iter().enumerate() {
-        let name = report.name();
+        errors.extend(unknown(report.name(), list.index(i)));
+        validate_conditions(report.health_conditions(), &list.index(i), errors);
+    }
+
+    // This field replaces the other in 1.38.
+    let list = Path::STATUS.child(PodStatus::VOLUME_STATUSES);
+    for (i, status) in statuses.iter().enumerate() {
         let path = list.index(i);
-        if !name.is_empty() && !volumes.contains(name) {
-            errors.push(FieldError::not_found(path.child(PodVolumeHealth::NAME), &name.into()));
-        }
-        validate_conditions(report.health_conditions(), &path, errors);
+        errors.extend(unknown(status.name(), path));
+        validate_conditions(status.health_status().health_conditions(), &path.child("healthStatus"), errors);
     }
 }
 

@@ -9,7 +9,7 @@ use kuorum_schema::names;
 
 use crate::builtin::core_v1::service::validate::validate_endpoint_ip;
 use crate::equality::equal_field;
-use crate::field::{Errors, FieldError, Origin};
+use crate::field::{Errors, FieldError};
 use crate::hooks::Hooks;
 use crate::metadata::{Pass, bump_generation, labels_equal};
 use crate::path::Path;
@@ -276,10 +276,7 @@ fn validate_update(new: &EndpointSlice, old: &EndpointSlice, features: Features)
     let mut errors = validate(new, Some(old), features);
     if new.address_type() != old.address_type() {
         let path = Path::root(EndpointSlice::ADDRESS_TYPE);
-        errors.push(
-            FieldError::invalid_named(path, &new.address_type().into(), "field is immutable")
-                .with_origin(Origin::Change),
-        );
+        errors.push(FieldError::invalid_named(path, &new.address_type().into(), "field is immutable"));
     }
     errors
 }

@@ -2,7 +2,7 @@
 
 use kuorum_schema::api::networking_v1::{IPAddress, ParentReference};
 
-use crate::field::{Errors, FieldError, Origin};
+use crate::field::{Errors, FieldError};
 use crate::hooks::Hooks;
 use crate::metadata::Pass;
 use crate::path::Path;
@@ -80,9 +80,7 @@ fn validate_update(new: &IPAddress, old: &IPAddress) -> Errors {
     let reference = new.spec().parent_ref();
     if !crate::equality::equal(new.spec(), old.spec()) {
         let rendered = crate::internal::render("ParentReference", reference);
-        errors.push(
-            FieldError::invalid_rendered("spec.parentRef", &rendered, "field is immutable").with_origin(Origin::Change),
-        );
+        errors.push(FieldError::invalid_rendered("spec.parentRef", &rendered, "field is immutable"));
     }
     errors
 }

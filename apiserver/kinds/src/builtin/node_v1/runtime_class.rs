@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use kuorum_schema::api::node_v1::{RuntimeClass, Scheduling};
 
-use crate::field::{Errors, FieldError, Origin};
+use crate::field::{Errors, FieldError};
 use crate::hooks::Hooks;
 use crate::metadata::Pass;
 use crate::node_labels;
@@ -73,10 +73,11 @@ fn validate(class: &RuntimeClass) -> Errors {
 fn validate_update(new: &RuntimeClass, old: &RuntimeClass) -> Errors {
     let mut errors = Errors::new();
     if new.handler() != old.handler() {
-        errors.push(
-            FieldError::invalid(Path::root(RuntimeClass::HANDLER), &new.handler().into(), "field is immutable")
-                .with_origin(Origin::Change),
-        );
+        errors.push(FieldError::invalid(
+            Path::root(RuntimeClass::HANDLER),
+            &new.handler().into(),
+            "field is immutable",
+        ));
     }
     errors
 }

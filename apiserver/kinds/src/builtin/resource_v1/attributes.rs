@@ -1,6 +1,7 @@
 //! Validation of the attribute values of a ResourceSlice's devices.
 
 use kuorum_schema::api::resource_v1::{Device, DeviceAttribute, ResourceSliceSpec};
+use kuorum_schema::changes::Change;
 use kuorum_schema::features::{Features, Gate};
 use kuorum_schema::value::Name;
 use kuorum_schema::{Value, json};
@@ -45,7 +46,7 @@ pub fn count_values(device: &Device) -> usize {
 /// Upstream: `validateDeviceAttribute`.
 pub fn validate(attribute: &DeviceAttribute, features: Features, path: &Path, errors: &mut Errors) {
     for field in SCALARS {
-        validate_value(field, &attribute[field], path.child(field), errors);
+        validate_value(field, &attribute[field], features, path.child(field), errors);
     }
 
     for (list, field) in LISTS.into_iter().zip(SCALARS) {
@@ -58,7 +59,7 @@ pub fn validate(attribute: &DeviceAttribute, features: Features, path: &Path, er
             errors.push(FieldError::invalid(path, &json!([]), "must not be empty if specified"));
         }
         for (i, item) in items.iter().enumerate() {
-            validate_value(field, item, path.index(i), errors);
+            validate_value(field, item, features, path.index(i), errors);
         }
     }
 
@@ -79,10 +80,16 @@ pub fn validate(attribute: &DeviceAttribute, features: Features, path: &Path, er
 }
 
 /// Validates a value of the type that the scalar `field` has.
-fn validate_value(field: Name, value: &Value, path: Path, errors: &mut Errors) {
+fn validate_value(field: Name, value: &Value, features: Features, path: Path, errors: &mut Errors) {
     let Some(text) = value.as_str() else { return };
-    if field == DeviceAttribute::VERSION && !is_semantic_version(text) {
-        errors.push(FieldError::invalid(path, value, "must be a string compatible with semver.org spec 2.0.0"));
+    let digits_max = if features.has(Change::SHORT_VERSION_NUMBERS) {
+        18
+    } else {
+        usize::MAX
+    };
+    if field == DeviceAttribute::VERSION && !is_semantic_version(text, digits_max) {
+        let detail = "must be a string compatible with semver.org spec 2.0.0, with at most 18 digits in numbers";
+        errors.push(FieldError::invalid(path, value, detail));
     }
     if text.len() > VALUE_BYTES_MAX {
         errors.push(FieldError::too_long(path, VALUE_BYTES_MAX));
@@ -90,9 +97,11 @@ fn validate_value(field: Name, value: &Value, path: Path, errors: &mut Errors) {
 }
 
 /// Returns whether `text` is a semantic version such as `1.2.3-rc.1+build.5`.
-fn is_semantic_version(text: &str) -> bool {
+fn is_semantic_version(text: &str, digits_max: usize) -> bool {
     let number = |part: &str| {
-        !part.is_empty() && part.bytes().all(|b| b.is_ascii_digit()) && (part == "0" || !part.starts_with('0'))
+        (1..=digits_max).contains(&part.len())
+            && part.bytes().all(|b| b.is_ascii_digit())
+            && (part == "0" || !part.starts_with('0'))
     };
 
     let word = |part: &str| !part.is_empty() && part.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-');

@@ -11,7 +11,7 @@ use kuorum_schema::features::{Features, Gate};
 use super::{claim_status, validate};
 use crate::descriptor::ResourceDescriptor;
 use crate::equality::equal;
-use crate::field::{Errors, FieldError, Origin};
+use crate::field::{Errors, FieldError};
 use crate::hooks::{Context, Hooks};
 use crate::metadata::Pass;
 use crate::path::Path;
@@ -57,6 +57,17 @@ pub const TEMPLATE: Hooks<ResourceClaimTemplate> = Hooks {
 pub fn adapt(descriptor: &mut ResourceDescriptor, features: Features) {
     if !features.has(Change::CLAIM_FIELD_GATES) {
         descriptor.ungated_fields = &[ExactDeviceRequest::TOLERATIONS, DeviceConstraint::DISTINCT_ATTRIBUTE];
+    }
+    if features.has(Change::SINGLE_SLASH_IN_DEVICE_NAMES) {
+        // A template's spec is immutable, and may predate the rule for the names of capacities.
+        descriptor.hooks.revalidate = Some(|new, old, context| {
+            let [mut errors, stored] = [new, old]
+                .map(|template| validate::validate_template(ResourceClaimTemplate::of(template), context.features));
+            errors.retain(|error| {
+                !error.field.ends_with(".capacity.requests") || !stored.iter().any(|known| known == error)
+            });
+            errors
+        });
     }
     if !features.has(Change::SINGLE_UPDATE_VALIDATION) {
         descriptor.hooks.update_passes =
@@ -205,9 +216,7 @@ fn validate_spec_unchanged<T: Struct>(kind: &'static str, spec: &T, old: &T, con
         return Errors::new();
     }
     let rendered = crate::internal::render_struct_in(context.features.release(), kind, spec);
-    FieldError::invalid_rendered("spec", &rendered, "field is immutable")
-        .with_origin(Origin::Change)
-        .into()
+    FieldError::invalid_rendered("spec", &rendered, "field is immutable").into()
 }
 
 fn prepare_update(new: &mut ResourceClaim, old: &ResourceClaim, context: &Context) {

@@ -21,7 +21,7 @@ use super::validate::{
     validate_request_refs, validate_set, validate_tolerations,
 };
 use crate::equality::equal;
-use crate::field::{Errors, FieldError, Origin};
+use crate::field::{Errors, FieldError};
 use crate::hooks::Context;
 use crate::metadata::validate_label_name;
 use crate::path::Path;
@@ -76,9 +76,7 @@ pub fn validate(new: &ResourceClaim, old: &ResourceClaim, context: &Context) -> 
     if before.is_object() && allocation.is_object() {
         if !equal(allocation, before) {
             let rendered = crate::internal::render_in(context.features.release(), "AllocationResult", allocation);
-            errors.push(
-                FieldError::invalid_rendered(field_path, &rendered, "field is immutable").with_origin(Origin::Change),
-            );
+            errors.push(FieldError::invalid_rendered(field_path, &rendered, "field is immutable"));
         }
     } else if allocation.is_object() {
         let requests = new.spec().devices().requests();
@@ -167,6 +165,8 @@ fn validate_allocation(
 
         validate_share_id(device, path, errors);
         node_operations::validate_skipped(result.skip_node_operations(), path, errors);
+        let consumed = path.child(DeviceRequestAllocationResult::CONSUMED_CAPACITY);
+        super::names::validate_capacity_names(result.consumed_capacity(), features, &consumed, errors);
     });
 
     let configurations = devices.config();

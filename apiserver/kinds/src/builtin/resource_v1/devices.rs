@@ -3,9 +3,7 @@
 use std::borrow::Cow;
 
 use kuorum_schema::Value;
-use kuorum_schema::api::resource_v1::{
-    Counter, CounterSet, Device, DeviceCounterConsumption, DeviceTaint, ResourceSliceSpec,
-};
+use kuorum_schema::api::resource_v1::{CounterSet, Device, DeviceCounterConsumption, DeviceTaint, ResourceSliceSpec};
 use kuorum_schema::api::{Entries, FromValue, Items};
 use kuorum_schema::changes::Change;
 use kuorum_schema::features::Features;
@@ -47,10 +45,21 @@ pub fn validate(
     } else {
         DEVICES_MAX
     };
-    validate_set(devices, max, by_name, path, errors, |device, path, errors| {
-        let old = old.and_then(|old| old.devices().iter().find(|stored| stored.name() == device.name()));
-        validate_device(device, old, spec, features, path, errors);
-    });
+    let is_whole = features.has(Change::SLICE_LIST_RATCHET);
+    let is_changed = |key: Name| !is_whole || old.is_none_or(|old| !equal_field(old, spec, key));
+    let has_changed = is_changed(ResourceSliceSpec::DEVICES);
+    if has_changed {
+        validate_set(devices, max, by_name, path, errors, |device, path, errors| {
+            let old = old.filter(|_| !is_whole);
+            let old = old.and_then(|old| old.devices().iter().find(|stored| stored.name() == device.name()));
+            validate_device(device, old, spec, features, path, errors);
+        });
+    }
+    if is_whole && (has_changed || is_changed(ResourceSliceSpec::PER_DEVICE_NODE_SELECTION)) {
+        for (i, device) in devices.iter().enumerate() {
+            validate_node_selection(device, spec, features, &path.index(i), errors);
+        }
+    }
 }
 
 fn is_advanced(device: &Device) -> bool {
@@ -122,9 +131,11 @@ fn validate_device(
         local_counters::validate_device(device, spec, path, errors);
     }
 
-    validate_node_selection(device, spec.per_device_node_selection() == Some(true), path, errors);
+    if !features.has(Change::SLICE_LIST_RATCHET) {
+        validate_node_selection(device, spec, features, path, errors);
+    }
     validate_binding_conditions(device, path, errors);
-    node_allocatable::validate(device, path, errors);
+    node_allocatable::validate(device, features, path, errors);
 }
 
 /// Validates the names of attributes or capacities, and applies `rule` to their values. Upstream: `validateMap`.
@@ -176,11 +187,17 @@ pub fn validate_taint(
 }
 
 /// Validates a device's node selection, which is allowed only with `perDeviceNodeSelection`.
-fn validate_node_selection(device: &Device, per_device_nodes: bool, path: &Path, errors: &mut Errors) {
+fn validate_node_selection(
+    device: &Device,
+    spec: &ResourceSliceSpec,
+    features: Features,
+    path: &Path,
+    errors: &mut Errors,
+) {
     let node = device.node_name();
     let selector = device.node_selector();
     let all = device.all_nodes();
-    if !per_device_nodes {
+    if spec.per_device_node_selection() != Some(true) {
         if node.is_some() || !selector.is_null() || all.is_some() {
             let detail = "`nodeName`, `nodeSelector` and `allNodes` can only be set if `perDeviceNodeSelection` is set to true in the ResourceSlice spec";
             errors.push(FieldError::invalid(path, &Value::Null, detail));
@@ -200,7 +217,12 @@ fn validate_node_selection(device: &Device, per_device_nodes: bool, path: &Path,
 
     if selector.is_object() {
         set_fields.push("`nodeSelector`");
-        crate::pod_template::validate::validate_node_selector(selector, &path.child(Device::NODE_SELECTOR), errors);
+        let path = path.child(Device::NODE_SELECTOR);
+        if features.has(Change::SLICE_LIST_RATCHET) {
+            super::slice::validate_single_term_selector(selector, &path, errors);
+        } else {
+            crate::pod_template::validate::validate_node_selector(selector, &path, errors);
+        }
     }
 
     match all {
@@ -236,7 +258,12 @@ fn validate_counter_set_name(name: &str, path: Path, errors: &mut Errors) {
     }
 }
 
-fn validate_counters(counters: Entries<&Counter>, features: Features, path: &Path, errors: &mut Errors) {
+fn validate_counters<'a>(
+    counters: Entries<'a, impl FromValue<'a>>,
+    features: Features,
+    path: &Path,
+    errors: &mut Errors,
+) {
     let field_path = path.child("counters");
     match counters.len() {
         0 => errors.push(FieldError::required(field_path, "")),

@@ -1,5 +1,6 @@
 //! Validation of driver, pool, attribute and capacity names, and of share IDs.
 
+use kuorum_schema::api::Entries;
 use kuorum_schema::changes::Change;
 use kuorum_schema::features::Features;
 use kuorum_schema::names;
@@ -21,9 +22,11 @@ pub fn validate_qualified_name(name: &str, features: Features, path: &Path, erro
         validate_c_identifier(name, path, errors);
         return;
     };
-    // Upstream has no case for a second slash, and so accepts it.
     if rest.contains('/') {
-        return;
+        let is_checked = features.has(Change::SINGLE_SLASH_IN_DEVICE_NAMES);
+        return errors.extend(
+            is_checked.then(|| FieldError::invalid(path, &name.into(), "must not contain more than one slash")),
+        );
     }
 
     if domain.is_empty() {
@@ -45,6 +48,14 @@ pub fn validate_fully_qualified_name(name: &str, features: Features, path: &Path
     if !name.contains('/') && (!name.is_empty() || features.has(Change::SHORT_CIRCUIT_VALIDATION)) {
         let detail = "a fully qualified name must be a domain and a name separated by a slash";
         errors.push(FieldError::invalid(path, &name.into(), detail));
+    }
+}
+
+/// Validates the names in a request for capacities, or in what an allocation has consumed. Upstream:
+/// `validateCapacityNames`.
+pub fn validate_capacity_names(amounts: Entries<&str>, features: Features, path: &Path, errors: &mut Errors) {
+    for name in amounts.keys().filter(|_| features.has(Change::SINGLE_SLASH_IN_DEVICE_NAMES)) {
+        validate_qualified_name(name, features, path, errors);
     }
 }
 

@@ -6,15 +6,18 @@ use kuorum_schema::api::resource_v1::{
     Device, NodeAllocatableMapping as Mapping, NodeAllocatableOverhead as Overhead, NodeAllocatableResource,
     NodeAllocatableResourceMapping as FirstMapping,
 };
+use kuorum_schema::changes::Change;
+use kuorum_schema::features::Features;
 use kuorum_schema::value::Name;
 
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
 use crate::quantities::quantity;
+use crate::resource_names::is_node_allocatable;
 
 const NOT_ALLOCATABLE: &str = "must be a node allocatable resource name";
 
-pub fn validate(device: &Device, path: &Path, errors: &mut Errors) {
+pub fn validate(device: &Device, features: Features, path: &Path, errors: &mut Errors) {
     let map = path.child(Device::NODE_ALLOCATABLE_RESOURCE_MAPPINGS);
     for (name, mapping) in device.node_allocatable_resource_mappings().iter() {
         validate_first_mapping(name, mapping, device, &map.key(name), errors);
@@ -22,7 +25,7 @@ pub fn validate(device: &Device, path: &Path, errors: &mut Errors) {
 
     let map = path.child(Device::NODE_ALLOCATABLE_RESOURCES);
     for (name, resource) in device.node_allocatable_resources().iter() {
-        validate_resource(name, resource, device, &map.key(name), errors);
+        validate_resource(name, resource, device, features, &map.key(name), errors);
     }
 }
 
@@ -47,10 +50,11 @@ fn validate_resource(
     name: &str,
     resource: &NodeAllocatableResource,
     device: &Device,
+    features: Features,
     path: &Path,
     errors: &mut Errors,
 ) {
-    if !matches!(name, "cpu" | "memory") && !name.starts_with("hugepages-") {
+    if !is_node_allocatable(name) || (name == "ephemeral-storage" && !features.has(Change::NODE_ALLOCATABLE_STORAGE)) {
         errors.push(FieldError::invalid_named(path, &name.into(), NOT_ALLOCATABLE));
     }
 

@@ -1,6 +1,8 @@
 //! Validation, strategy hooks and table printer for ResourceSlice.
 
+use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::NodeSelector;
+use kuorum_schema::api::resource_v1::{CounterRequirement, DeviceCounterConsumption};
 use kuorum_schema::api::resource_v1::{ResourcePool, ResourceSlice, ResourceSliceSpec};
 use kuorum_schema::changes::Change;
 use kuorum_schema::features::{Features, Gate};
@@ -9,6 +11,7 @@ use kuorum_schema::value::Name;
 
 use super::{attributes, devices, local_counters, names, node_operations};
 use crate::descriptor::SelectableField;
+use crate::equality::equal_field;
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Context, Hooks};
 use crate::path::Path;
@@ -76,6 +79,16 @@ fn prepare(slice: &mut ResourceSlice, context: &Context) {
         for taint in device.taints_mut().items() {
             taint.time_added_mut().set_default(context.now);
         }
+        if !context.features.has(Change::COUNTER_REQUIREMENTS) {
+            device.consumes_counters_mut().items().for_each(default_amounts);
+        }
+    }
+}
+
+fn default_amounts(consumption: &mut DeviceCounterConsumption) {
+    let counters = consumption.counters_mut().raw().and_then(Value::as_object_mut);
+    for counter in counters.into_iter().flat_map(|counters| counters.values_mut()) {
+        CounterRequirement::of_mut(counter).value_mut().set_default("0");
     }
 }
 
@@ -139,12 +152,10 @@ fn validate(slice: &ResourceSlice, old: Option<&ResourceSlice>, features: Featur
         local_counters::validate_totals(spec, &path, &mut errors);
     }
 
-    devices::validate_shared_counters(
-        spec.shared_counters(),
-        features,
-        &path.child(ResourceSliceSpec::SHARED_COUNTERS),
-        &mut errors,
-    );
+    let counters = ResourceSliceSpec::SHARED_COUNTERS;
+    if !features.has(Change::SLICE_LIST_RATCHET) || old.is_none_or(|old| !equal_field(old.spec(), spec, counters)) {
+        devices::validate_shared_counters(spec.shared_counters(), features, &path.child(counters), &mut errors);
+    }
     attributes::validate_partition_type(spec, features, &path, &mut errors);
     node_operations::validate_skipped(spec.skip_node_operations(), &path, &mut errors);
     errors
@@ -193,7 +204,7 @@ fn validate_node_selection(spec: &ResourceSliceSpec, path: &Path, errors: &mut E
 }
 
 /// Requires exactly one term, so that the selectors of several devices can be merged.
-fn validate_single_term_selector(selector: &NodeSelector, path: &Path, errors: &mut Errors) {
+pub fn validate_single_term_selector(selector: &NodeSelector, path: &Path, errors: &mut Errors) {
     crate::pod_template::validate::validate_node_selector(selector, path, errors);
     if selector.node_selector_terms().len() != 1 {
         let rendered = crate::internal::render_list("NodeSelectorTerm", selector.node_selector_terms().raw());
@@ -232,7 +243,8 @@ mod tests {
         };
 
         let old = slice(json!([stored]));
-        let features = Features::defaults(Release::LATEST);
+        // From 1.38, any change of the list has all devices checked.
+        let features = Features::defaults(Release::new(37));
         let rejected = |new: &Value| -> Vec<String> {
             let errors = validate(ResourceSlice::of(new), Some(ResourceSlice::of(&old)), features);
             errors

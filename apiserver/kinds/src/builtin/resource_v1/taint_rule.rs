@@ -28,6 +28,7 @@ pub const HOOKS: Hooks<DeviceTaintRule> = Hooks {
         "status" => validate_status(new, context),
         _ => validate_spec(new, Some(old), context.features),
     }),
+    warnings: Some(|rule, _| warnings(rule)),
     table: Some(TABLE),
     ..Hooks::NONE
 };
@@ -76,6 +77,18 @@ fn set_time_added(rule: &mut DeviceTaintRule, old: Option<&DeviceTaintRule>, now
     if is_stale || taint.time_added().is_none() {
         taint.time_added_mut().set(now);
     }
+}
+
+/// Upstream: `warningsForDeviceTaintRule`.
+fn warnings(rule: &DeviceTaintRule) -> Vec<String> {
+    let is_empty = rule
+        .spec()
+        .device_selector()
+        .as_object()
+        .is_some_and(|fields| fields.is_empty());
+    let warning = "spec.deviceSelector: an empty selector matches every device from every driver in the cluster; set \
+                   `all: true` to make this explicit and silence this warning";
+    is_empty.then(|| warning.to_owned()).into_iter().collect()
 }
 
 /// Upstream: `validateDeviceTaintRuleSpec`.

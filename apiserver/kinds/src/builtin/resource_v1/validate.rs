@@ -234,6 +234,12 @@ fn validate_exact_request(
 
     one_of(request, ExactDeviceRequest::ALLOCATION_MODE, &["All", "ExactCount"], path, errors);
     validate_tolerations(request.tolerations(), features, path, errors);
+    super::names::validate_capacity_names(
+        request.capacity().requests(),
+        features,
+        &path.child("capacity.requests"),
+        errors,
+    );
 }
 
 pub const EFFECTS: [&str; 3] = ["NoExecute", "NoSchedule", "None"];

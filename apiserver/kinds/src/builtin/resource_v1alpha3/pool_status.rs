@@ -3,6 +3,7 @@
 
 use kuorum_schema::api::Items;
 use kuorum_schema::api::meta_v1::Condition;
+use kuorum_schema::changes::Change;
 use kuorum_schema::value::Name;
 use kuorum_schema::value::name::{
     ALLOCATED_DEVICES, AVAILABLE_DEVICES, CONDITIONS, DRIVER, POOL_COUNT, POOLS, SPEC, STATUS, TOTAL_DEVICES,
@@ -18,6 +19,8 @@ use crate::hooks::{Context, Hooks};
 use crate::path::Path;
 use crate::table::{self, NAME, TablePrinter};
 use crate::{conditions, internal, metadata};
+
+const WAITING: &str = "WaitingForPools";
 
 pub const HOOKS: Hooks = Hooks {
     prepare_update: Some(|new, old, context| metadata::reset_status_metadata(new, old, context.subresource)),
@@ -48,12 +51,43 @@ const TABLE: TablePrinter = TablePrinter::new(
 /// Upstream: `validateResourcePoolStatusRequestStatusUpdate`.
 fn validate_status(new: &Value, old: &Value, context: &Context) -> Errors {
     let mut errors = Errors::new();
-    if old[STATUS].is_null() {
+    let may_wait = context.features.has(Change::WAITING_FOR_POOLS);
+    let was_waiting = may_wait && is_waiting(&old[STATUS]) && validate_waiting(&old[STATUS]).is_empty();
+    if old[STATUS].is_null() || (was_waiting && !new[STATUS].is_null()) {
         let path = Path::new("status.conditions");
         conditions::validate(Items::of(&new[STATUS][CONDITIONS]), &path, context.features, &mut errors);
+        if may_wait && is_waiting(&new[STATUS]) {
+            errors.append(&mut validate_waiting(&new[STATUS]));
+        }
     } else if !has_same_status(new, old) {
         let rendered = internal::render_in(context.features.release(), "ResourcePoolStatusRequestStatus", &new[STATUS]);
         errors.push(FieldError::invalid_rendered(Path::STATUS, &rendered, "field is immutable"));
+    }
+    errors
+}
+
+fn is_waiting(status: &Value) -> bool {
+    let mut conditions = Items::<&Condition>::of(&status[CONDITIONS]).iter();
+    conditions.any(|condition| condition.r#type() == WAITING && condition.status() == "True")
+}
+
+/// A status that waits has no result yet.
+fn validate_waiting(status: &Value) -> Errors {
+    let mut errors = Errors::new();
+    let detail = |rule: &str| format!("must {rule} while {WAITING} is True");
+    if status[POOLS].is_set() {
+        errors.push(FieldError::forbidden("status.pools", &detail("be empty")));
+    }
+    if status[POOL_COUNT].as_i64().is_some_and(|count| count != 0) {
+        errors.push(FieldError::invalid("status.poolCount", &status[POOL_COUNT], &detail("be 0")));
+    }
+    for outcome in ["Complete", "Failed"] {
+        if Items::<&Condition>::of(&status[CONDITIONS])
+            .iter()
+            .any(|condition| condition.r#type() == outcome)
+        {
+            errors.push(FieldError::invalid("status.conditions", &outcome.into(), &detail("not be set")));
+        }
     }
     errors
 }
@@ -72,13 +106,14 @@ fn cells(request: &Value, now: i64) -> Vec<Value> {
     let pools = Items::<&Value>::of(&status[POOLS]);
     let count = status[POOL_COUNT].as_i64().unwrap_or_default();
     let (state, completed) = match outcome {
+        _ if is_waiting(status) => (WAITING.to_owned(), "<none>".to_owned()),
         Some(done) if done.r#type() == "Complete" => {
             (format_complete(pools.len(), count), table::since(done.last_transition_time(), now))
         }
         other => (other.map_or("Pending", Condition::r#type).to_owned(), "<none>".to_owned()),
     };
 
-    let totals = if status.is_null() || state == "Failed" {
+    let totals = if status.is_null() || state == "Failed" || state == WAITING {
         ["-"; 5].map(str::to_owned)
     } else {
         totals(pools)

@@ -92,7 +92,7 @@ fn validate_preemption_policy(class: &PriorityClass, errors: &mut Errors) {
 fn validate_update(new: &PriorityClass, old: &PriorityClass, _: &Context) -> Errors {
     let mut errors = Errors::new();
     if new.value() != old.value() {
-        errors.push(FieldError::forbidden(Path::root(PriorityClass::VALUE), "may not be changed in an update."));
+        errors.push(FieldError::invalid(Path::root(PriorityClass::VALUE), &new.value().into(), "field is immutable"));
     }
 
     if new.preemption_policy().unwrap_or_default() != old.preemption_policy().unwrap_or_default() {

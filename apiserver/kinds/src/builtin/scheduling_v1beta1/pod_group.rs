@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use kuorum_schema::Value;
 use kuorum_schema::api::Items;
 use kuorum_schema::api::meta_v1::Condition;
+use kuorum_schema::changes::Change;
 use kuorum_schema::features::{Features, Gate};
 use kuorum_schema::value::name::{
     self, CONDITIONS, GANG, PARENT_COMPOSITE_POD_GROUP_NAME, PREEMPTION_POLICY, RESOURCE_CLAIM_STATUSES,
@@ -21,13 +22,27 @@ use crate::table::{self, AGE, Column, NAME, TablePrinter};
 
 pub const HOOKS: Hooks = Hooks {
     prepare_update: Some(|new, old, context| reset_status_metadata(new, old, context.subresource)),
-    validate_create: Some(|group, _| validate_parent(&group[SPEC])),
+    validate_create: Some(|group, context| {
+        let mut errors = validate_parent(&group[SPEC]);
+        errors.extend(validate_disruption(&group[SPEC], context.features, &Path::SPEC));
+        errors
+    }),
     validate_update: Some(|new, _, context| match context.subresource {
         "status" => validate_status(new, context),
         _ => Errors::new(),
     }),
     table: Some(TABLE),
     ..Hooks::NONE
+};
+
+pub const COMPOSITE_HOOKS: Hooks = Hooks {
+    validate_create: Some(|group, context| {
+        validate_disruption(&group[SPEC], context.features, &Path::SPEC)
+            .into_iter()
+            .collect()
+    }),
+    table: Some(COMPOSITE_TABLE),
+    ..HOOKS
 };
 
 const WORKLOAD: Column = table::column("Workload", "string", "Name of the referenced Workload object");
@@ -46,7 +61,7 @@ const TABLE: TablePrinter = TablePrinter::new(
     },
 );
 
-pub const COMPOSITE_TABLE: TablePrinter = TablePrinter::new(
+const COMPOSITE_TABLE: TablePrinter = TablePrinter::new(
     &[
         NAME,
         table::field("Policy", "string", "io.k8s.api.scheduling.v1alpha3.CompositePodGroupSpec", "schedulingPolicy"),
@@ -56,7 +71,15 @@ pub const COMPOSITE_TABLE: TablePrinter = TablePrinter::new(
     |group, now| vec![table::name(group), policy(group), workload(group), table::age(group, now)],
 );
 
+/// The gate of this field is gone, and its last default was off.
+pub fn keep_preemption_policy(descriptor: &mut ResourceDescriptor, features: Features) {
+    if features.has(Change::UNGATED_PREEMPTION_POLICY) {
+        descriptor.ungated_fields = &[PREEMPTION_POLICY];
+    }
+}
+
 pub fn adapt(descriptor: &mut ResourceDescriptor, features: Features) {
+    keep_preemption_policy(descriptor, features);
     if features.enabled(Gate::PodGroupPreemptionPolicy) {
         descriptor.hooks.default_spec = Some(default_preemption_policy);
         descriptor.hooks.default_on_read = Some(default_preemption_policy);
@@ -71,8 +94,7 @@ fn default_preemption_policy(group: &mut Value) {
 }
 
 fn policy(group: &Value) -> Value {
-    let is_gang = !group[SPEC][SCHEDULING_POLICY][GANG].is_null();
-    if is_gang { "Gang" } else { "Basic" }.into()
+    if is_gang(&group[SPEC]) { "Gang" } else { "Basic" }.into()
 }
 
 fn workload(group: &Value) -> Value {
@@ -89,6 +111,21 @@ fn state<'a>(conditions: Items<'a, &'a Condition>) -> &'a str {
         (_, Some(_)) => "Unschedulable",
         (None, None) => "Pending",
     }
+}
+
+/// Like the next functions, this takes a group's spec or a template.
+pub fn is_gang(spec: &Value) -> bool {
+    !spec[SCHEDULING_POLICY][GANG].is_null()
+}
+
+pub fn is_disrupted_whole(spec: &Value) -> bool {
+    !spec[name::DISRUPTION_MODE][name::ALL].is_null()
+}
+
+pub fn validate_disruption(spec: &Value, features: Features, path: &Path) -> Option<FieldError> {
+    let detail = r#"cannot have "all" disruption mode when scheduling policy is other than "gang""#;
+    (features.has(Change::CONSISTENT_POD_GROUPS) && !is_gang(spec) && is_disrupted_whole(spec))
+        .then(|| FieldError::invalid_without_value(path.child(name::DISRUPTION_MODE), detail))
 }
 
 fn validate_parent(spec: &Value) -> Errors {

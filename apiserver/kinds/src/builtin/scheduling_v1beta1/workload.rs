@@ -4,12 +4,15 @@ use std::collections::HashSet;
 
 use kuorum_schema::Value;
 use kuorum_schema::api::Items;
+use kuorum_schema::changes::Change;
+use kuorum_schema::features::Features;
 use kuorum_schema::value::Name;
 use kuorum_schema::value::name::{
-    COMPOSITE_POD_GROUP_TEMPLATES as COMPOSITES, NAME, POD_GROUP_TEMPLATES as LEAVES, PRIORITY, PRIORITY_CLASS_NAME,
-    SPEC,
+    COMPOSITE_POD_GROUP_TEMPLATES as COMPOSITES, NAME, POD_GROUP_TEMPLATES as LEAVES, PREEMPTION_POLICY, PRIORITY,
+    PRIORITY_CLASS_NAME, SPEC,
 };
 
+use super::pod_group::{is_disrupted_whole, is_gang, validate_disruption};
 use crate::field::{Errors, FieldError};
 use crate::hooks::Hooks;
 use crate::path::Path;
@@ -19,8 +22,8 @@ use crate::table::{self, AGE, TablePrinter};
 const DEPTH_MAX: usize = 4;
 
 pub const HOOKS: Hooks = Hooks {
-    validate_create: Some(|workload, _| validate(&workload[SPEC])),
-    validate_update: Some(|new, _, _| validate(&new[SPEC])),
+    validate_create: Some(|workload, context| validate(&workload[SPEC], Write::Create, context.features)),
+    validate_update: Some(|new, _, context| validate(&new[SPEC], Write::Update, context.features)),
     table: Some(TablePrinter::new(&[table::NAME, AGE], |object, now| {
         vec![table::name(object), table::age(object, now)]
     })),
@@ -35,7 +38,14 @@ fn name(template: &Value) -> &str {
     template[NAME].as_str().unwrap_or_default()
 }
 
-fn validate(spec: &Value) -> Errors {
+/// An update may keep what the rules of an earlier release allowed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Write {
+    Create,
+    Update,
+}
+
+fn validate(spec: &Value, write: Write, features: Features) -> Errors {
     let mut errors = Errors::new();
     let path = Path::SPEC.child(COMPOSITES);
     validate_names(spec, &Path::SPEC, &mut HashSet::new(), &mut errors);
@@ -48,17 +58,30 @@ fn validate(spec: &Value) -> Errors {
         errors.push(FieldError::invalid(path.index(index), &composite[COMPOSITES], &detail));
     }
 
-    let mut priorities = HashSet::new();
-    collect_priorities(spec, &mut priorities);
-    if priorities.len() > 1 {
+    let is_consistent = features.has(Change::CONSISTENT_POD_GROUPS);
+    let mut templates = Vec::new();
+    collect_templates(spec, &mut templates);
+    let policies_differ = templates
+        .iter()
+        .any(|other| other[PREEMPTION_POLICY] != templates[0][PREEMPTION_POLICY]);
+    if templates.iter().any(|other| priority(other) != priority(templates[0]))
+        || (is_consistent && write == Write::Create && policies_differ)
+    {
         let detail = match children(spec, LEAVES).iter().map(priority).collect::<HashSet<_>>().len() {
+            _ if is_consistent => {
+                "all priority, priorityClassName, and preemptionPolicy values must be identical, detected multiple values"
+            }
             0 | 1 => "all priority and priorityClassName values must be identical, detected multiple values",
             _ => "detected multiple priority configurations",
         };
         errors.push(FieldError::invalid(Path::SPEC, &Value::Null, detail));
     }
 
-    validate_not_empty(spec, &Path::SPEC, &mut errors);
+    for list in [LEAVES, COMPOSITES] {
+        for (index, template) in children(spec, list).iter().enumerate() {
+            validate_template(template, list, write, features, &Path::SPEC.child(list).index(index), &mut errors);
+        }
+    }
     errors
 }
 
@@ -89,26 +112,41 @@ fn priority(template: &Value) -> Priority<'_> {
     (template[PRIORITY_CLASS_NAME].as_str().unwrap_or_default(), template[PRIORITY].as_i64())
 }
 
-fn collect_priorities<'a>(parent: &'a Value, found: &mut HashSet<Priority<'a>>) {
-    found.extend(
-        children(parent, LEAVES)
-            .iter()
-            .chain(children(parent, COMPOSITES))
-            .map(priority),
-    );
-    children(parent, COMPOSITES)
-        .iter()
-        .for_each(|composite| collect_priorities(composite, found));
+fn collect_templates<'a>(parent: &'a Value, found: &mut Vec<&'a Value>) {
+    for template in children(parent, LEAVES).iter().chain(children(parent, COMPOSITES)) {
+        found.push(template);
+        collect_templates(template, found);
+    }
 }
 
-fn validate_not_empty(parent: &Value, path: &Path, errors: &mut Errors) {
-    let list = path.child(COMPOSITES);
-    for (index, composite) in children(parent, COMPOSITES).iter().enumerate() {
-        if !composite[LEAVES].is_set() && !composite[COMPOSITES].is_set() {
-            let detail = "must have at least one child PodGroupTemplate or CompositePodGroupTemplate";
-            errors.push(FieldError::invalid(list.index(index), &name(composite).into(), detail));
+/// Validates an item of `list`, and all below it. Upstream: `validateCompositePodGroupTemplate`.
+fn validate_template(template: &Value, list: Name, write: Write, features: Features, path: &Path, errors: &mut Errors) {
+    if list == COMPOSITES && !template[LEAVES].is_set() && !template[COMPOSITES].is_set() {
+        let detail = "must have at least one child PodGroupTemplate or CompositePodGroupTemplate";
+        errors.push(FieldError::invalid(path, &name(template).into(), detail));
+    }
+    errors.extend(validate_disruption(template, features, path).filter(|_| write == Write::Create));
+
+    for list in [COMPOSITES, LEAVES] {
+        let items = path.child(list);
+        for (index, child) in children(template, list).iter().enumerate() {
+            if features.has(Change::CONSISTENT_POD_GROUPS) {
+                validate_inherited(template, child, &items.index(index), errors);
+            }
+            validate_template(child, list, write, features, &items.index(index), errors);
         }
-        validate_not_empty(composite, &list.index(index), errors);
+    }
+}
+
+fn validate_inherited(parent: &Value, child: &Value, path: &Path, errors: &mut Errors) {
+    for (field, setting, is_lost) in [
+        ("schedulingPolicy", r#""gang" scheduling policy"#, is_gang(parent) && !is_gang(child)),
+        ("disruptionMode", r#""all" disruption mode"#, is_disrupted_whole(parent) && !is_disrupted_whole(child)),
+    ] {
+        if is_lost {
+            let detail = format!("must have {setting} when parent compositePodGroupTemplate has {setting}");
+            errors.push(FieldError::invalid_without_value(path.child(field), &detail));
+        }
     }
 }
 
@@ -135,7 +173,10 @@ mod tests {
             (json!({"podGroupTemplates": [{"name": "a"}, {"name": "b", "priorityClassName": "x"}]}), "configurations"),
             (json!({"compositePodGroupTemplates": [{"name": "a"}]}), "or CompositePodGroupTemplate"),
         ] {
-            let messages: Vec<String> = validate(&spec).iter().map(FieldError::full_message).collect();
+            let messages: Vec<String> = validate(&spec, Write::Create, Features::default())
+                .iter()
+                .map(FieldError::full_message)
+                .collect();
             assert!(
                 messages.len() == usize::from(!expected.is_empty()) && messages.concat().ends_with(expected),
                 "{messages:?}"

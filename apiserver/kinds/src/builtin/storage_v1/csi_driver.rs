@@ -188,15 +188,11 @@ fn validate_token_requests(requests: Items<&TokenRequest>, list: &Path, errors: 
 /// Upstream: `ValidateCSIDriverUpdate`.
 fn validate_update(new: &CSIDriver, old: &CSIDriver) -> Errors {
     let mut errors = validate(new);
-    // `attachedRequired` is kube-apiserver's misspelling.
-    for (reported_field, key) in [
-        ("attachedRequired", CSIDriverSpec::ATTACH_REQUIRED),
-        ("volumeLifecycleModes", CSIDriverSpec::VOLUME_LIFECYCLE_MODES),
-    ] {
+    for key in [CSIDriverSpec::ATTACH_REQUIRED, CSIDriverSpec::VOLUME_LIFECYCLE_MODES] {
         let after = &new.spec()[key];
         let before = &old.spec()[key];
         if after != before {
-            errors.push(FieldError::invalid(format!("spec.{reported_field}"), after, "field is immutable"));
+            errors.push(FieldError::invalid(Path::SPEC.child(key), after, "field is immutable"));
         }
     }
     errors

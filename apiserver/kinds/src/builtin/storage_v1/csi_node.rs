@@ -23,7 +23,7 @@ pub const HOOKS: Hooks<CSINode> = Hooks {
     prepare_update: Some(|new, old, context| reset_status_metadata(new, old, context.subresource)),
     validate_create: Some(validate),
     validate_update: Some(|new, old, context| match context.subresource {
-        "status" => csi_node_status::validate(new),
+        "status" => csi_node_status::validate(new, context.features),
         _ => validate_update(new, old, context),
     }),
     table: Some(TABLE),

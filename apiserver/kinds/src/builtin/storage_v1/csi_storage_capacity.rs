@@ -57,12 +57,12 @@ fn validate(capacity: &CSIStorageCapacity, allowed_values: AllowedValues) -> Err
     }
 
     let class = capacity.storage_class_name();
-    invalid_each(
-        Path::root(CSIStorageCapacity::STORAGE_CLASS_NAME),
-        class,
-        names::validate_dns1123_subdomain(class),
-        &mut errors,
-    );
+    let path = Path::root(CSIStorageCapacity::STORAGE_CLASS_NAME);
+    if class.is_empty() {
+        errors.push(FieldError::required(path, ""));
+    } else {
+        invalid_each(path, class, names::validate_dns1123_subdomain(class), &mut errors);
+    }
 
     if let Some(size) = quantity(&capacity[CSIStorageCapacity::CAPACITY]).filter(|size| size.sign() < 0) {
         let rendered = size.to_string().into();

@@ -10,7 +10,7 @@ use kuorum_schema::names;
 use crate::builtin::core_v1::persistent_volume;
 use crate::descriptor::ResourceDescriptor;
 use crate::equality::equal;
-use crate::field::{Errors, FieldError, Origin};
+use crate::field::{Errors, FieldError};
 use crate::hooks::Hooks;
 use crate::metadata::Pass;
 use crate::path::Path;
@@ -180,9 +180,7 @@ fn validate_update(new: &VolumeAttachment, old: &VolumeAttachment, features: Fea
     let spec = new.spec();
     if !equal(spec, old.spec()) {
         let rendered = crate::internal::render_struct_in(features.release(), "VolumeAttachmentSpec", spec);
-        errors.push(
-            FieldError::invalid_rendered(Path::SPEC, &rendered, "field is immutable").with_origin(Origin::Change),
-        );
+        errors.push(FieldError::invalid_rendered(Path::SPEC, &rendered, "field is immutable"));
     }
     errors
 }

@@ -492,3 +492,154 @@ the errors of an APIService still repeat:
   stored: {metadata: {name: v1.a.io}, spec: {group: a.io, version: v1, groupPriorityMinimum: 1, versionPriority: 1}}
   write: *bad-label
   errors: [metadata.labels, metadata.labels, metadata.labels, metadata.labels]
+
+# Changes of 1.38
+
+a Pod cannot be isolated without the gate:
+  kind: v1 Pod
+  release: 38
+  write: {spec: {containers: &plain [{name: c, image: i}], podNetwork: Isolated}}
+  errors: ['spec.podNetwork: Forbidden']
+the default network of a Pod is dropped:
+  kind: v1 Pod
+  release: 38
+  write: {spec: {containers: *plain, podNetwork: Default}}
+  result: {spec: {podNetwork: null}}
+an imported Pod keeps its isolation when an older client updates it:
+  kind: v1 Pod
+  release: 38
+  stored: {spec: {containers: *plain, podNetwork: Isolated}}
+  write: {spec: {podNetwork: null}}
+  result: {spec: {podNetwork: Isolated}}
+a limit of processes needs its gate:
+  kind: v1 Pod
+  release: 38
+  write: {spec: {containers: *plain, resources: {limits: {pids: '200'}}}}
+  errors: ['spec.resources.limits[pids]: Forbidden: requires the PerPodPIDLimit']
+an imported Pod may keep its limits of swap and processes:
+  kind: v1 Pod
+  release: 38
+  stored: {spec: {containers: [{name: c, image: i, resources: {limits: {swap: 1Gi}}}], resources: {limits: {pids: '200'}}}}
+a LimitRange cannot bound swap:
+  kind: v1 LimitRange
+  release: 38
+  write: {spec: {limits: [{type: Pod, max: {swap: 1Gi}}]}}
+  errors: ['spec.limits[0].max[swap]: Forbidden']
+an init container's limit fits into its Pod's:
+  kind: v1 Pod
+  release: 38
+  enabled: PodLevelResourcesFixInitContainerLimits
+  write: &greedy_init
+    spec:
+      containers: *plain
+      initContainers: [{name: i, image: i, resources: {requests: {cpu: '1'}, limits: {cpu: '3'}}}]
+      resources: {requests: {cpu: '1'}, limits: {cpu: '2'}}
+  errors: ['spec.initContainers[0].resources.limits[cpu]: Invalid value: "3"']
+a stored Pod may keep an init container with a higher limit:
+  kind: v1 Pod
+  release: 38
+  enabled: PodLevelResourcesFixInitContainerLimits
+  stored: *greedy_init
+a Pod's certificate has an ML-DSA key only with the gate:
+  kind: v1 Pod
+  release: 38
+  write: &lattice
+    spec:
+      containers: *plain
+      volumes: [{name: v, projected: {sources: [{podCertificate: {signerName: a.io/b, keyType: MLDSA65, credentialBundlePath: b}}]}}]
+  errors: ['keyType: Unsupported value: "MLDSA65"']
+a Pod's certificate may have an ML-DSA key:
+  kind: v1 Pod
+  release: 38
+  enabled: PodCertificateMLDSA
+  write: *lattice
+an ephemeral container cannot take the name of a leftover status:
+  kind: v1 Pod
+  subresource: ephemeralcontainers
+  release: 38
+  stored: {spec: {containers: *plain}, status: {containerStatuses: [{name: gone}]}}
+  write: {spec: {ephemeralContainers: [{name: gone, image: i}]}}
+  errors: ['spec.ephemeralContainers[0].name: Forbidden: a status for container "gone"']
+the extra resources of containers add up to at most the Pod's:
+  kind: v1 Pod
+  subresource: status
+  release: 38
+  enabled: DRANodeAllocatableResources
+  stored: {spec: {containers: *plain}}
+  write:
+    status:
+      extraNodeAllocatableResources:
+      - {requests: {cpu: '1'}, limits: {cpu: '4'}}
+      - {containerName: c, requests: {cpu: '2'}, limits: {cpu: '2'}}
+  errors: ['extraNodeAllocatableResources[0].requests[cpu]: Invalid value: "1": must be greater than or equal to the aggregate']
+a node's pod CIDRs cannot be cleared:
+  kind: v1 Node
+  release: 38
+  stored: {spec: {podCIDRs: [10.1.0.0/24]}}
+  write: {spec: {podCIDR: null, podCIDRs: null}}
+  errors: ['spec.podCIDRs: Invalid value: null: field cannot be cleared once set']
+a rule that has become a stable tag skips an unchanged field:
+  kind: discovery.k8s.io/v1 EndpointSlice
+  release: 38
+  stored: {addressType: Other}
+a quota may keep an invalid quantity, and not gain one:
+  kind: v1 ResourceQuota
+  release: 38
+  stored: {spec: {hard: {pods: 1500m}}}
+  write: {spec: {hard: {secrets: 1500m}}}
+  errors: ['spec.hard[secrets]: Invalid value: "1500m"']
+a negative size is reported as it was written:
+  kind: v1 PersistentVolumeClaim
+  subresource: status
+  release: 38
+  stored: {spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}
+  write: {status: {capacity: {storage: -1Gi}}}
+  errors: ['status.capacity[storage]: Invalid value: "-1Gi"']
+the annotations that delegate scheduling come as a pair:
+  kind: batch/v1 Job
+  release: 38
+  write:
+    metadata: {uid: u, annotations: {scheduling.k8s.io/workload-name: w}}
+    spec: {template: {spec: {containers: *plain, restartPolicy: Never}}}
+  errors: ['metadata.annotations[scheduling.k8s.io/group-template-name]: Required value']
+a Deployment cannot gain the annotations that delegate scheduling:
+  kind: apps/v1 Deployment
+  release: 38
+  stored: {spec: {selector: {matchLabels: {a: b}}, template: {metadata: {labels: {a: b}}, spec: {containers: *plain}}}}
+  write: {metadata: {annotations: {scheduling.k8s.io/workload-name: w}}}
+  errors: ['metadata.annotations[scheduling.k8s.io/workload-name]: Invalid value: "w": field is immutable']
+an attribute's name has at most one slash:
+  kind: resource.k8s.io/v1 ResourceSlice
+  release: 38
+  stored: *slice
+  write: {spec: {devices: [{name: a, attributes: {a.io/b/c: {int: 1}}}]}}
+  errors: [must not contain more than one slash]
+a slice may keep its invalid devices while their list is unchanged:
+  kind: resource.k8s.io/v1 ResourceSlice
+  release: 38
+  stored: {spec: {driver: d.io, allNodes: true, pool: {name: p, resourceSliceCount: 1}, devices: [{name: a, attributes: {a.io/b/c: {int: 1}}}]}}
+  write: {spec: {pool: {generation: 2}}}
+the numbers of a version have at most 18 digits:
+  kind: resource.k8s.io/v1 ResourceSlice
+  release: 38
+  stored: *slice
+  write: {spec: {devices: [{name: a, attributes: {v: {version: 1.2.1234567890123456789}}}]}}
+  errors: [with at most 18 digits]
+a taint rule warns of an empty selector:
+  kind: resource.k8s.io/v1 DeviceTaintRule
+  release: 38
+  write: {spec: {deviceSelector: {}, taint: {key: k, effect: NoSchedule}}}
+  warnings: [an empty selector matches every device]
+only a gang is disrupted as a whole:
+  kind: scheduling.k8s.io/v1beta1 PodGroup
+  release: 38
+  enabled: GenericWorkload
+  write: {spec: {schedulingPolicy: {basic: {}}, disruptionMode: {all: {}}}}
+  errors: ['spec.disruptionMode: Invalid value']
+a node's storage may be reported as healthy:
+  kind: storage.k8s.io/v1 CSINode
+  subresource: status
+  release: 38
+  enabled: CSIVolumeHealth
+  stored: {spec: {drivers: [{name: d.io, nodeID: id}]}}
+  write: {status: {storageHealth: [{name: d.io, healthConditions: [{status: StorageHealthy, reason: Fine}]}]}}

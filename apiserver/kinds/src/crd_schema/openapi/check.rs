@@ -44,6 +44,7 @@ pub struct SchemaValidator<'a> {
     /// Whether numbers must fit their type and format.
     pub(super) checks_ranges: bool,
     knows_name_formats: bool,
+    has_minimum_reasons: bool,
     /// For a default, upstream keeps unknown formats and ignores `x-kubernetes-int-or-string`.
     is_default: bool,
 }
@@ -55,6 +56,7 @@ impl<'a> SchemaValidator<'a> {
             base,
             checks_ranges: features.has(Change::CRD_NUMERIC_FORMATS),
             knows_name_formats: features.has(Change::CRD_NAME_FORMATS),
+            has_minimum_reasons: features.has(Change::CRD_MINIMUM_REASONS),
             is_default: false,
         }
     }
@@ -315,7 +317,11 @@ impl<'a> SchemaValidator<'a> {
             return Some(FieldError::too_long(self.field(field_path), usize::try_from(max).unwrap_or(usize::MAX)));
         }
         if let Some(min) = node.length.min.filter(|min| length() < *min) {
-            return Some(self.invalid(field_path, &text.into(), &format!("should be at least {min} chars long")));
+            return Some(if self.has_minimum_reasons {
+                FieldError::too_short(self.field(field_path), min)
+            } else {
+                self.invalid(field_path, &text.into(), &format!("should be at least {min} chars long"))
+            });
         }
 
         let Pattern { source, regex } = &**node.pattern.as_deref()?;
@@ -378,12 +384,20 @@ impl<'a> SchemaValidator<'a> {
 
         let count = items.len() as u64;
         if let Some(min) = node.items_count.min.filter(|min| count < *min) {
-            result.push(self.invalid(field_path, &count.into(), &format!("should have at least {min} items")));
+            result.push(self.too_few(field_path, count, min, "items"));
         }
         if let Some(max) = node.items_count.max.filter(|max| count > *max) {
             result.push(too_many(self.field(field_path), count, max));
         }
         result
+    }
+
+    fn too_few(&self, field_path: ValuePath<'_>, count: u64, min: u64, noun: &str) -> FieldError {
+        if self.has_minimum_reasons {
+            FieldError::too_few(self.field(field_path), count, min)
+        } else {
+            self.invalid(field_path, &count.into(), &format!("should have at least {min} {noun}"))
+        }
     }
 
     fn check_members(
@@ -396,7 +410,7 @@ impl<'a> SchemaValidator<'a> {
         let mut result = CheckResult::default();
         let count = members.len() as u64;
         if let Some(min) = node.properties_count.min.filter(|min| count < *min) {
-            result.push(self.invalid(field_path, &count.into(), &format!("should have at least {min} properties")));
+            result.push(self.too_few(field_path, count, min, "properties"));
         }
         if let Some(max) = node.properties_count.max.filter(|max| count > *max) {
             result.push(too_many(self.field(field_path), count, max));

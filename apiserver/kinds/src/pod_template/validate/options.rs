@@ -65,6 +65,13 @@ impl<'a> Options<'a> {
         })
     }
 
+    pub(super) fn allows_ml_dsa(&self) -> bool {
+        self.allows(Gate::PodCertificateMLDSA, |old| {
+            let mut sources = old.volumes().iter().flat_map(|volume| volume.projected().sources());
+            sources.any(|source| source.pod_certificate().key_type().starts_with("MLDSA"))
+        })
+    }
+
     pub(super) fn allows_host_network_in_user_namespace(&self) -> bool {
         self.allows(Gate::UserNamespacesHostNetworkSupport, |old| old.host_network() && old.host_users() == Some(false))
     }

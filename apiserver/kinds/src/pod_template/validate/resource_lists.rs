@@ -5,16 +5,19 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{PodResourceClaim, PodSpec, ResourceClaim, ResourceRequirements};
 use kuorum_schema::api::{Entries, Items};
+use kuorum_schema::changes::Change;
+use kuorum_schema::features::Gate;
 use kuorum_schema::names;
 use kuorum_schema::quantity::Quantity;
+use kuorum_schema::value::Name;
 
 use super::PodSpecContext;
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
-use crate::pod_template::all_containers;
 use crate::pod_template::resources::{aggregate, is_pod_level, parse_quantity};
+use crate::pod_template::{all_containers, container_list};
 use crate::quantities::is_fractional;
-use crate::resource_names::{is_integer_resource, is_standard};
+use crate::resource_names::{is_integer_resource, is_limit_only, is_standard};
 use crate::validators::{invalid_each, invalid_each_named};
 
 const STANDARD_FOR_CONTAINERS: [&str; 3] = ["cpu", "memory", "ephemeral-storage"];
@@ -34,6 +37,14 @@ pub fn is_extended(name: &str) -> bool {
 /// Upstream: `IsOvercommitAllowed`.
 pub fn is_overcommitable(name: &str) -> bool {
     is_native(name) && !name.starts_with("hugepages-")
+}
+
+/// Whether the pod or one of its containers limits a resource. An imported pod may keep the limit of an unbuilt gate.
+fn has_limit(spec: &PodSpec, name: &str) -> bool {
+    let mut requirements = all_containers(spec)
+        .map(|(.., container)| container.resources())
+        .chain([spec.resources()]);
+    requirements.any(|resources| resources.limits().contains_key(name))
 }
 
 /// A rule for the names in a resource list.
@@ -63,7 +74,9 @@ fn validate_requirements_with(
     let mut cpu_or_memory = false;
     for (name, value) in limits.iter() {
         let value = parse_quantity(value);
-        name_rule(name, &limits_path.key(name), errors);
+        if !is_limit_only(name) || !pod.is_some_and(|pod| has_limit(pod.options.old.spec(), name)) {
+            name_rule(name, &limits_path.key(name), errors);
+        }
         validate_quantity(name, value, &limits_path.key(name), errors);
         validate_huge_page_multiple(name, value, pod, &limits_path, errors);
         huge_pages |= name.starts_with("hugepages-");
@@ -72,8 +85,15 @@ fn validate_requirements_with(
 
     for (name, value) in resources.requests().iter() {
         let value = parse_quantity(value);
+        let error_count = errors.len();
         name_rule(name, &requests_path.key(name), errors);
+        let is_known = errors.len() == error_count;
         validate_quantity(name, value, &requests_path.key(name), errors);
+        if is_limit_only(name) {
+            let detail = format!("{name} may only be specified in limits, not requests");
+            errors.extend(is_known.then(|| FieldError::forbidden(requests_path.key(name), &detail)));
+            continue;
+        }
 
         match (limits.get(name), value) {
             (Some(limit), Some(request)) => {
@@ -184,8 +204,10 @@ fn is_partial_huge_page(name: &str, requested: Quantity) -> bool {
 
 /// Upstream: `usesIndivisibleHugePagesValues`.
 fn has_partial_huge_pages(spec: &PodSpec) -> bool {
-    let lists = all_containers(spec)
-        .flat_map(|(.., container)| [container.resources().limits(), container.resources().requests()]);
+    let requirements = all_containers(spec)
+        .map(|(.., container)| container.resources())
+        .chain([spec.resources()]);
+    let lists = requirements.flat_map(|resources| [resources.limits(), resources.requests()]);
     let mut sizes = lists.chain([spec.overhead()]).flat_map(|list| list.iter());
     sizes.any(|(name, size)| parse_quantity(size).is_some_and(|size| is_partial_huge_page(name, size)))
 }
@@ -302,13 +324,13 @@ pub fn validate_pod_claims(claims: Items<&PodResourceClaim>, is_static: bool, pa
 }
 
 /// Validates `spec.resources`, which bounds all containers together. Upstream: `validatePodResources`.
-pub fn validate_pod_level(pod: &PodSpecContext, path: &Path, errors: &mut Errors) {
+pub fn validate_pod_level(pod: &PodSpecContext, spec_path: &Path, errors: &mut Errors) {
     let resources = pod.spec.resources();
     if !resources.is_object() {
         return;
     }
 
-    let path = path.child(PodSpec::RESOURCES);
+    let path = spec_path.child(PodSpec::RESOURCES);
     if pod.spec.os().name() == "windows" {
         errors.push(FieldError::forbidden(path, "may not be set for a windows pod"));
         return;
@@ -319,7 +341,20 @@ pub fn validate_pod_level(pod: &PodSpecContext, path: &Path, errors: &mut Errors
         errors.push(FieldError::forbidden(path.child(ResourceRequirements::CLAIMS), detail));
     }
 
-    validate_requirements_with(validate_pod_resource_name, resources, Some(pod), &path, errors);
+    let knows_pids = pod.options.features.has(Change::LIMIT_ONLY_RESOURCES);
+    let name_rule: NameRule = match knows_pids {
+        true => |name, path, errors| {
+            if name != "pids" {
+                validate_pod_resource_name(name, path, errors);
+            }
+        },
+        false => validate_pod_resource_name,
+    };
+    validate_requirements_with(name_rule, resources, Some(pod), &path, errors);
+    if knows_pids && resources.limits().contains_key("pids") && !has_limit(pod.options.old.spec(), "pids") {
+        let limits = path.child(ResourceRequirements::LIMITS);
+        errors.push(FieldError::forbidden(limits.key("pids"), "requires the PerPodPIDLimit feature gate"));
+    }
     for list in [ResourceRequirements::REQUESTS, ResourceRequirements::LIMITS] {
         // Container limits may add up to more than the pod's, except for huge pages, which cannot be overcommitted.
         let counts = |name: &str| list == ResourceRequirements::REQUESTS || name.starts_with("hugepages-");
@@ -334,21 +369,43 @@ pub fn validate_pod_level(pod: &PodSpecContext, path: &Path, errors: &mut Errors
         }
     }
 
-    for (i, container) in pod.spec.containers().iter().enumerate() {
-        for (name, value) in container.resources().limits().iter() {
-            let bound = resources.limits().get(name).and_then(parse_quantity);
-            if let (Some(limit), Some(bound)) = (parse_quantity(value), bound)
-                && limit > bound
-            {
-                let containers = path.child(PodSpec::CONTAINERS);
-                let field_path = containers.index(i);
-                let detail = format!("must be less than or equal to pod limits of {bound}");
-                errors.push(FieldError::invalid(
-                    field_path.key(name).child(ResourceRequirements::LIMITS),
-                    &limit.to_string().into(),
-                    &detail,
-                ));
-            }
+    let containers = path.child(PodSpec::CONTAINERS);
+    for (i, name, excess) in limits_above_pod(pod.spec, PodSpec::CONTAINERS) {
+        errors.push(excess.at(containers.index(i).key(name).child(ResourceRequirements::LIMITS)));
+    }
+
+    if pod.options.features.enabled(Gate::PodLevelResourcesFixInitContainerLimits)
+        && limits_above_pod(pod.options.old.spec(), PodSpec::INIT_CONTAINERS)
+            .next()
+            .is_none()
+    {
+        let containers = spec_path.child(PodSpec::INIT_CONTAINERS);
+        for (i, name, excess) in limits_above_pod(pod.spec, PodSpec::INIT_CONTAINERS) {
+            errors.push(excess.at(containers.index(i).child("resources.limits").key(name)));
         }
     }
+}
+
+/// A container's limit that exceeds the pod's.
+struct Excess {
+    limit: Quantity,
+    bound: Quantity,
+}
+
+impl Excess {
+    fn at(&self, path: Path) -> FieldError {
+        let detail = format!("must be less than or equal to pod limits of {}", self.bound);
+        FieldError::invalid(path, &self.limit.to_string().into(), &detail)
+    }
+}
+
+/// Yields each excess in one list of containers, with the container's position and the resource.
+fn limits_above_pod(spec: &PodSpec, list: Name) -> impl Iterator<Item = (usize, &str, Excess)> {
+    container_list(spec, list).iter().enumerate().flat_map(move |(i, container)| {
+        container.resources().limits().iter().filter_map(move |(name, limit)| {
+            let bound = parse_quantity(spec.resources().limits().get(name)?)?;
+            let limit = parse_quantity(limit).filter(|limit| *limit > bound)?;
+            Some((i, name, Excess { limit, bound }))
+        })
+    })
 }

@@ -32,7 +32,7 @@ fn validate_user_ids(context: &Value, keys: &[Name], path: &Path, errors: &mut E
 }
 
 /// Upstream: `validateSeccompProfileField`.
-fn validate_seccomp(profile: &SeccompProfile, path: &Path, errors: &mut Errors) {
+fn validate_seccomp(profile: &SeccompProfile, features: Features, path: &Path, errors: &mut Errors) {
     if !profile.is_object() {
         return;
     }
@@ -47,6 +47,11 @@ fn validate_seccomp(profile: &SeccompProfile, path: &Path, errors: &mut Errors) 
         one_of(profile, SeccompProfile::TYPE, &PROFILES, &path, errors);
     }
 
+    if profile.oci().is_object() && profile.r#type() != "OCI" {
+        let detail = r#"may only be specified when `type` is "OCI""#;
+        errors.push(FieldError::invalid(path.child(SeccompProfile::OCI), &"".into(), detail));
+    }
+
     let local = profile.localhost_profile();
     let field_path = path.child(SeccompProfile::LOCALHOST_PROFILE);
     match profile.r#type() {
@@ -55,7 +60,7 @@ fn validate_seccomp(profile: &SeccompProfile, path: &Path, errors: &mut Errors) 
             Some(file) => super::volumes::validate_local_descending_path(file, field_path, errors),
         },
         _ if local.is_some() => {
-            let rendered = internal::render("SeccompProfile", profile);
+            let rendered = internal::render_in(features.release(), "SeccompProfile", profile);
             errors.push(FieldError::invalid_rendered(
                 field_path,
                 &rendered,
@@ -148,7 +153,7 @@ pub fn validate_pod_context(pod: &PodSpecContext, path: &Path, errors: &mut Erro
 
     validate_sysctls(pod, context, &path, errors);
     optional_one_of(context, PodSecurityContext::FS_GROUP_CHANGE_POLICY, &["Always", "OnRootMismatch"], &path, errors);
-    validate_seccomp(context.seccomp_profile(), &path, errors);
+    validate_seccomp(context.seccomp_profile(), pod.options.features, &path, errors);
     windows::validate_windows_options(context.windows_options(), &path, errors);
     validate_app_armor(context.app_armor_profile(), &path, errors);
     optional_one_of(context, PodSecurityContext::SUPPLEMENTAL_GROUPS_POLICY, &["Merge", "Strict"], &path, errors);
@@ -249,7 +254,7 @@ pub fn validate_container_context(pod: &PodSpecContext, container: &Container, f
         }
     }
 
-    validate_seccomp(context.seccomp_profile(), &path, errors);
+    validate_seccomp(context.seccomp_profile(), pod.options.features, &path, errors);
     validate_privilege_escalation(context, pod.options, &path, errors);
     windows::validate_windows_options(context.windows_options(), &path, errors);
     validate_app_armor(context.app_armor_profile(), &path, errors);
@@ -261,12 +266,16 @@ fn validate_privilege_escalation(context: &SecurityContext, options: &Options, p
     }
     if context.privileged() == Some(true) {
         let detail = "cannot set `allowPrivilegeEscalation` to false and `privileged` to true";
-        errors.push(FieldError::invalid_rendered(path, &internal::render("SecurityContext", context), detail));
+        errors.push(FieldError::invalid_rendered(
+            path,
+            &internal::render_in(options.features.release(), "SecurityContext", context),
+            detail,
+        ));
     }
 
     if context.capabilities().add().contains("CAP_SYS_ADMIN") && !options.allows_sys_admin_without_escalation() {
         let detail = "cannot set `allowPrivilegeEscalation` to false and `capabilities.Add` CAP_SYS_ADMIN";
-        let rendered = internal::render("SecurityContext", context);
+        let rendered = internal::render_in(options.features.release(), "SecurityContext", context);
         let added = context.capabilities().add().iter().filter(|name| *name == "CAP_SYS_ADMIN");
         errors.extend(added.map(|_| FieldError::invalid_rendered(path, &rendered, detail)));
     }

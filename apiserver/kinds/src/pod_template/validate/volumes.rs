@@ -38,6 +38,8 @@ pub struct Rules {
     requires_image: bool,
     /// Whether the path of a projected token may lead out of its volume.
     any_token_path: bool,
+    /// Whether a pod certificate may have an ML-DSA key.
+    ml_dsa: bool,
     release: Release,
 }
 
@@ -52,6 +54,7 @@ impl Rules {
                 .iter()
                 .map(Volume::projected)
                 .any(files::has_invalid_token_path),
+            ml_dsa: options.allows_ml_dsa(),
             release: options.features.release(),
         }
     }

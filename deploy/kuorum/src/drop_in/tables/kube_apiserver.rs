@@ -36,12 +36,22 @@ pub const KUBE_APISERVER: &[FlagGroup] = &[
         reason: "objects are stored as JSON",
     },
     FlagGroup {
+        names: &["storage-compression-config"],
+        accepts: Anything,
+        reason: "the store compresses its files itself",
+    },
+    FlagGroup {
+        names: &["enable-endpoint-load-metrics"],
+        accepts: Anything,
+        reason: "it needs the feature gate RequestCostAggregation, which is not built",
+    },
+    FlagGroup {
         names: &["lease-reuse-duration-seconds"],
         accepts: Anything,
         reason: "TTLs are set per key, without etcd leases",
     },
     FlagGroup {
-        names: &["watch-cache", "default-watch-cache-size"],
+        names: &["watch-cache", "default-watch-cache-size", "watch-cache-max-events"],
         accepts: Anything,
         reason: "resources are cached if they fit; see --watch-cache-sizes and --memory-limit",
     },

@@ -25,6 +25,7 @@ const STUB_PATH: &str = "spec.stubPKCS10Request";
 const KEY_PATH: &str = "spec.pkixPublicKey";
 const PROOF_PATH: &str = "spec.proofOfPossession";
 const UNKNOWN_TYPE: &str = "unknown public key type; supported types are Ed25519, ECDSA, and RSA";
+const UNKNOWN_STUB_TYPE: &str = "unknown public key type; supported types are Ed25519, ECDSA, RSA, and ML-DSA";
 
 /// Upstream: `ValidatePodCertificateRequestCreate`.
 pub fn validate(spec: &Spec, features: Features) -> Errors {
@@ -85,6 +86,12 @@ fn validate_key(spec: &Spec, features: Features) -> Result<(), FieldError> {
     }
 
     let key = requested_key(spec)?;
+    if key.is_ml_dsa() && stub.is_empty() {
+        return Err(FieldError::invalid(KEY_PATH, &spec[KEY], UNKNOWN_TYPE));
+    }
+    if key.is_ml_dsa() && !features.has(Change::ML_DSA_POD_CERTIFICATES) {
+        return Err(FieldError::invalid_without_value(STUB_PATH, UNKNOWN_STUB_TYPE));
+    }
     if let Some(bits) = key.rsa_bits().filter(|bits| ![3072, 4096].contains(bits)) {
         let path = if stub.is_empty() { KEY_PATH } else { STUB_PATH };
         let value = format!("{bits}-bit modulus");
@@ -106,7 +113,7 @@ fn parse_stub(stub: &[u8]) -> Result<SubjectKey, FieldError> {
             let detail = "elliptic public keys must use curve P256, P384, or P521";
             FieldError::invalid(STUB_PATH, &"curve P-224".into(), detail)
         }
-        KeyError::UnknownType => FieldError::invalid_without_value(STUB_PATH, UNKNOWN_TYPE),
+        KeyError::UnknownType => FieldError::invalid_without_value(STUB_PATH, UNKNOWN_STUB_TYPE),
     })
 }
 

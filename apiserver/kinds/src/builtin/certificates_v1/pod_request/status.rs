@@ -4,6 +4,7 @@
 use kuorum_certificates::{Summary, pem, summarize};
 use kuorum_schema::Value;
 use kuorum_schema::api::certificates_v1::{PodCertificateRequest as Request, PodCertificateRequestStatus as Status};
+use kuorum_schema::changes::Change;
 
 use super::spec::{LIFETIME_MIN, requested_key};
 use super::{OUTCOMES, outcome};
@@ -55,8 +56,12 @@ pub fn validate(new: &Request, old: &Request, context: &Context, errors: &mut Er
 fn validate_conditions(status: &Status, context: &Context, errors: &mut Errors) {
     let mut has_outcome = false;
     for (i, condition) in status.conditions().iter().enumerate() {
-        // Upstream's paths have a dot before the index here.
-        let path = |field: &str| format!("status.conditions.[{i}].{field}");
+        let dot = if context.features.has(Change::POD_CERTIFICATE_CONDITION_PATHS) {
+            ""
+        } else {
+            "."
+        };
+        let path = |field: &str| format!("status.conditions{dot}[{i}].{field}");
         let kind = condition.r#type();
         if !OUTCOMES.contains(&kind) {
             errors.push(FieldError::not_supported(path("type"), &kind.into(), &OUTCOMES));

@@ -10,6 +10,7 @@ use kuorum_schema::features::{Features, Gate};
 use kuorum_schema::names;
 use kuorum_schema::value::{Name, ToValue};
 
+use crate::builtin::core_v1::storage;
 use crate::equality::{equal, equal_field};
 use crate::field::{Errors, FieldError};
 use crate::hooks::Context;
@@ -70,9 +71,9 @@ pub fn create(volume: &PersistentVolume, context: &Context) -> Errors {
 }
 
 /// Like [`create`], but tolerates invalid label values in the node affinity if `old` has any.
-pub fn revalidate(volume: &PersistentVolume, old: &PersistentVolume, _: &Context) -> Errors {
+pub fn revalidate(volume: &PersistentVolume, old: &PersistentVolume, context: &Context) -> Errors {
     let mut errors = Errors::new();
-    validate_spec(volume, old, &mut errors);
+    validate_spec(volume, old, context.features, &mut errors);
     validate_mount_options(volume, &mut errors);
     errors
 }
@@ -82,19 +83,19 @@ pub fn update(new: &PersistentVolume, old: &PersistentVolume, context: &Context)
     let mut errors = Errors::new();
     if context.subresource.is_empty() {
         // kube-apiserver validates the whole volume a second time on update.
-        validate_spec(new, old, &mut errors);
+        validate_spec(new, old, context.features, &mut errors);
         validate_immutable_fields(new, old, context.features, &mut errors);
     }
     errors
 }
 
 /// Upstream: `ValidatePersistentVolumeSpec`.
-fn validate_spec(volume: &PersistentVolume, old: &PersistentVolume, errors: &mut Errors) {
+fn validate_spec(volume: &PersistentVolume, old: &PersistentVolume, features: Features, errors: &mut Errors) {
     let spec = volume.spec();
     let name = volume.metadata().name();
     let path = &Path::SPEC;
     validate_access_modes(spec, path, errors);
-    validate_capacity(spec, &path.child(Spec::CAPACITY), errors);
+    validate_capacity(spec, features, &path.child(Spec::CAPACITY), errors);
     optional_one_of(spec, Spec::PERSISTENT_VOLUME_RECLAIM_POLICY, &["Delete", "Recycle", "Retain"], path, errors);
 
     let affinity = spec.node_affinity();
@@ -197,7 +198,7 @@ fn validate_mount_options(volume: &PersistentVolume, errors: &mut Errors) {
     }
 }
 
-fn validate_capacity(spec: &Spec, path: &Path, errors: &mut Errors) {
+fn validate_capacity(spec: &Spec, features: Features, path: &Path, errors: &mut Errors) {
     let list = spec.capacity();
     if list.is_empty() {
         errors.push(FieldError::required(path, ""));
@@ -208,10 +209,7 @@ fn validate_capacity(spec: &Spec, path: &Path, errors: &mut Errors) {
 
     for (name, size) in list.raw().as_object().into_iter().flatten() {
         let Some(size) = resources::quantity(size) else { continue };
-        if size.sign() < 0 {
-            let detail = "must be a valid resource quantity";
-            errors.push(FieldError::invalid(path.key(name), &size.value().into(), detail));
-        }
+        storage::validate_size(size, features, path.key(name), errors);
         if size.sign() <= 0 {
             let rendered = size.to_string().into();
             errors.push(FieldError::invalid(path.key(name), &rendered, "must be greater than zero"));

@@ -3,11 +3,13 @@
 
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{PersistentVolumeClaim, PersistentVolumeClaimSpec, PersistentVolumeClaimStatus};
+use kuorum_schema::features::Features;
 use kuorum_schema::names;
 use kuorum_schema::value::ToValue;
 
 use super::super::storage::CLASS_ANNOTATION;
 use super::super::volume_health;
+use crate::builtin::core_v1::storage;
 use crate::equality::equal;
 use crate::field::{Errors, FieldError};
 use crate::hooks::Context;
@@ -42,7 +44,7 @@ pub fn revalidate(new: &PersistentVolumeClaim, old: &PersistentVolumeClaim, _: &
 pub fn update(new: &PersistentVolumeClaim, old: &PersistentVolumeClaim, context: &Context) -> Errors {
     let mut errors = Errors::new();
     if context.subresource == "status" {
-        validate_status(new, &mut errors);
+        validate_status(new, context.features, &mut errors);
         return errors;
     }
 
@@ -127,7 +129,7 @@ fn validate_spec_update(new: &PersistentVolumeClaim, old: &PersistentVolumeClaim
 const ZERO: kuorum_schema::quantity::Quantity = kuorum_schema::quantity::Quantity::ZERO;
 
 /// Upstream: `ValidatePersistentVolumeClaimStatusUpdate`.
-fn validate_status(claim: &PersistentVolumeClaim, errors: &mut Errors) {
+fn validate_status(claim: &PersistentVolumeClaim, features: Features, errors: &mut Errors) {
     if claim.spec().access_modes().is_empty() {
         errors.push(FieldError::required("Spec.accessModes", ""));
     }
@@ -136,7 +138,7 @@ fn validate_status(claim: &PersistentVolumeClaim, errors: &mut Errors) {
     let status = claim.status();
     let capacity = path.child(PersistentVolumeClaimStatus::CAPACITY);
     for (name, size) in status.capacity().iter() {
-        validate_non_negative(size, capacity.key(name), errors);
+        validate_non_negative(size, features, capacity.key(name), errors);
     }
 
     let health = path.child(PersistentVolumeClaimStatus::HEALTH_STATUS);
@@ -152,14 +154,14 @@ fn validate_status(claim: &PersistentVolumeClaim, errors: &mut Errors) {
     let allocated = path.child(PersistentVolumeClaimStatus::ALLOCATED_RESOURCES);
     for (name, size) in status.allocated_resources().iter() {
         if validate_resource_key(name, allocated, errors) {
-            validate_non_negative(size, allocated.key(name), errors);
+            validate_non_negative(size, features, allocated.key(name), errors);
         }
     }
 }
 
-fn validate_non_negative(size: &str, path: Path, errors: &mut Errors) {
-    if let Some(size) = resources::quantity(&size.into()).filter(|size| size.value() < 0) {
-        errors.push(FieldError::invalid(path, &size.value().into(), "must be a valid resource quantity"));
+fn validate_non_negative(size: &str, features: Features, path: Path, errors: &mut Errors) {
+    if let Some(size) = resources::quantity(&size.into()) {
+        storage::validate_size(size, features, path, errors);
     }
 }
 

@@ -96,6 +96,7 @@ fn keep_claim_statuses(status: &mut PodStatus, old: &PodStatus) {
         PodStatus::RESOURCE_CLAIM_STATUSES,
         PodStatus::EXTENDED_RESOURCE_CLAIM_STATUS,
         PodStatus::NODE_ALLOCATABLE_RESOURCE_CLAIM_STATUSES,
+        PodStatus::EXTRA_NODE_ALLOCATABLE_RESOURCES,
     ] {
         if status.as_sent(field).is_null() && !old[field].is_null() {
             status.set_member(field, old[field].clone());

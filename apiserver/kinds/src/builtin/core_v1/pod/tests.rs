@@ -163,15 +163,17 @@ fn only_memory_backed_volumes_are_resized() {
         pod
     };
 
-    for (enabled, new, old_medium, expected) in [
-        (true, pod("Memory", "2Gi"), "Memory", ""),
-        (true, pod("Memory", "0"), "Memory", "adding or removing sizeLimit"),
-        (true, pod("HugePages", "2Gi"), "HugePages", "only mutable for memory-backed"),
-        (true, pod("Memory", "1Gi"), "HugePages", "only sizeLimit of memory-backed"),
-        (false, pod("HugePages", "2Gi"), "HugePages", ""),
+    for (minor, enabled, new, old_medium, expected) in [
+        (37, true, pod("Memory", "2Gi"), "Memory", ""),
+        (37, true, pod("Memory", "0"), "Memory", "adding or removing sizeLimit"),
+        (38, true, pod("Memory", "0"), "Memory", ""),
+        (37, true, pod("HugePages", "2Gi"), "HugePages", "only mutable for memory-backed"),
+        (38, true, pod("HugePages", "2Gi"), "HugePages", "only mutable for memory-backed"),
+        (38, true, pod("Memory", "1Gi"), "HugePages", "only sizeLimit of memory-backed"),
+        (38, false, pod("HugePages", "2Gi"), "HugePages", ""),
     ] {
         let features =
-            Features::defaults(Release::LATEST).with(Gate::InPlacePodVerticalScalingMemoryBackedVolumes, enabled);
+            Features::defaults(Release::new(minor)).with(Gate::InPlacePodVerticalScalingMemoryBackedVolumes, enabled);
         assert_reports(&errors_under(features, &new, &pod(old_medium, "1Gi"), "resize"), expected);
     }
 }

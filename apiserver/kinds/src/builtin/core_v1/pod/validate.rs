@@ -1,20 +1,23 @@
 //! Validation of Pod creation and updates.
 
+mod extra_resources;
 mod node_allocatable;
 mod resize;
 mod status;
 mod update;
 mod volume_resize;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{EphemeralContainer, Pod, PodTemplateSpec};
+use kuorum_schema::changes::Change;
 
 use crate::equality::equal;
 use crate::field::{Errors, FieldError};
 use crate::hooks::Context;
 use crate::path::Path;
+use crate::pod_template::all_containers;
 use crate::pod_template::validate::{self as template, Options};
 use crate::{diff, internal};
 
@@ -83,5 +86,36 @@ fn validate_ephemeral_update(new: &Pod, old: &Pod, options: &Options, errors: &m
             Some(_) => continue,
         };
         errors.push(FieldError::forbidden("spec.ephemeralContainers", &detail));
+    }
+
+    if options.features.has(Change::UNREUSED_CONTAINER_NAMES) {
+        validate_added_names(new, old, errors);
+    }
+}
+
+/// Upstream: `validateAddedContainerName`.
+fn validate_added_names(new: &Pod, old: &Pod, errors: &mut Errors) {
+    let status = old.status();
+    let lists = [status.init_container_statuses(), status.container_statuses(), status.ephemeral_container_statuses()];
+    let mut orphans: HashSet<&str> = lists.into_iter().flatten().map(|status| status.name()).collect();
+    for (.., container) in all_containers(old.spec()) {
+        orphans.remove(container.name());
+    }
+
+    let list = Path::new("spec.ephemeralContainers");
+    for (i, name) in new
+        .spec()
+        .ephemeral_containers()
+        .iter()
+        .map(EphemeralContainer::name)
+        .enumerate()
+    {
+        if orphans.contains(name) {
+            let detail = format!(
+                "a status for container {name:?} is still present; the name may not be reused until the previous \
+                 container's status is removed"
+            );
+            errors.push(FieldError::forbidden(list.index(i).child(EphemeralContainer::NAME), &detail));
+        }
     }
 }

@@ -26,6 +26,7 @@ const TOKEN_SECONDS_MAX: i64 = 1 << 32;
 /// The shortest lifetime that a pod may ask for its certificate, in seconds.
 const CERTIFICATE_SECONDS_MIN: i64 = 60 * 60;
 const KEY_TYPES: [&str; 6] = ["RSA3072", "RSA4096", "ECDSAP256", "ECDSAP384", "ECDSAP521", "ED25519"];
+const ML_DSA_KEY_TYPES: [&str; 3] = ["MLDSA44", "MLDSA65", "MLDSA87"];
 
 /// Requires a relative path without `..`. Upstream: `validateLocalDescendingPath`.
 pub fn validate_local_descending_path(value: &str, path: Path, errors: &mut Errors) {
@@ -172,7 +173,7 @@ pub fn validate_projected(source: &ProjectedVolumeSource, rules: Rules, path: &P
                     validate_token(part.service_account_token(), rules.any_token_path, &projection_path, path, errors)
                 }
                 VolumeProjection::POD_CERTIFICATE => {
-                    validate_certificate(part.pod_certificate(), &projection_path, errors);
+                    validate_certificate(part.pod_certificate(), rules, &projection_path, errors);
                     validate_certificate_files(part.pod_certificate(), &mut paths, &projection_path, path, errors);
                 }
                 _ => {
@@ -258,7 +259,7 @@ fn validate_trust_bundle(source: &ClusterTrustBundleProjection, release: Release
 }
 
 /// Validates what a pod certificate projection asks of its signer.
-fn validate_certificate(source: &PodCertificateProjection, path: &Path, errors: &mut Errors) {
+fn validate_certificate(source: &PodCertificateProjection, rules: Rules, path: &Path, errors: &mut Errors) {
     signers::validate_signer_name(source.signer_name(), path.child(PodCertificateProjection::SIGNER_NAME), errors);
     signers::validate_user_annotations(
         source.user_annotations().raw(),
@@ -266,7 +267,8 @@ fn validate_certificate(source: &PodCertificateProjection, path: &Path, errors: 
         errors,
     );
     validate_owner(source.user(), path.child(PodCertificateProjection::USER), errors);
-    one_of(source, PodCertificateProjection::KEY_TYPE, &KEY_TYPES, path, errors);
+    let key_types = [&KEY_TYPES[..], if rules.ml_dsa { &ML_DSA_KEY_TYPES } else { &[] }].concat();
+    one_of(source, PodCertificateProjection::KEY_TYPE, &key_types, path, errors);
 
     let longest = signers::longest_expiration_seconds(source.signer_name());
     let (seconds, bound) = match source.max_expiration_seconds() {

@@ -3,18 +3,20 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
+use kuorum_schema::api::Entries;
 use kuorum_schema::api::core_v1::{
     NodeAllocatableMappedResources as Mapping, NodeAllocatableOverheadResources as Overhead,
     NodeAllocatableResourceClaimStatus as Claim, Pod, PodSpec, PodStatus, ResourceRequirements,
 };
 use kuorum_schema::changes::Change;
-use kuorum_schema::features::Features;
+use kuorum_schema::features::{Features, Gate};
 use kuorum_schema::quantity::Quantity;
 use kuorum_schema::value::Name;
 
 use crate::field::{Errors, FieldError};
 use crate::internal;
 use crate::path::Path;
+use crate::pod_template::container_list;
 use crate::pod_template::resources::{aggregate, is_pod_level, parse_quantity};
 
 const NOT_ALLOCATABLE: &str = "must be a node allocatable resource name";
@@ -125,14 +127,21 @@ pub fn validate_resizable(old: &Pod, features: Features, errors: &mut Errors) {
 
 /// Requires the resources of a resized pod to cover its containers and its claims. Upstream:
 /// `validatePodLevelResourcesCoverDRA`.
-pub fn validate_pod_level_resize(pod: &Pod, features: Features, errors: &mut Errors) {
+pub fn validate_pod_level_resize(pod: &Pod, old: &Pod, features: Features, errors: &mut Errors) {
+    let status = pod.status();
     if !features.has(Change::ITEMIZED_NODE_ALLOCATABLE_CLAIMS)
-        || pod.status().node_allocatable_resource_claim_statuses().is_empty()
+        || (status.node_allocatable_resource_claim_statuses().is_empty()
+            && status.extra_node_allocatable_resources().is_empty())
     {
         return;
     }
 
-    if let Some(detail) = uncovered_total(pod).or_else(|| uncovered_container(pod)) {
+    let checks_init = features.enabled(Gate::PodLevelResourcesFixInitContainerLimits)
+        && uncovered_container(old, PodSpec::INIT_CONTAINERS).is_none();
+    let detail = uncovered_total(pod)
+        .or_else(|| uncovered_container(pod, PodSpec::INIT_CONTAINERS).filter(|_| checks_init))
+        .or_else(|| uncovered_container(pod, PodSpec::CONTAINERS));
+    if let Some(detail) = detail {
         let rendered = internal::render("ResourceRequirements", pod.spec().resources());
         errors.push(FieldError::invalid_rendered(Path::SPEC.child(PodSpec::RESOURCES), &rendered, &detail));
     }
@@ -164,22 +173,28 @@ fn first_exceeded<'a>(
 /// Sums the requests or limits of the containers with all that the claims take.
 fn total(pod: &Pod, which: Name) -> BTreeMap<String, Quantity> {
     let mut totals = aggregate(pod.spec(), which);
-    for claim in pod.status().node_allocatable_resource_claim_statuses() {
-        for (name, size) in usage(claim, claim.containers().len()) {
-            totals
-                .entry(name.to_owned())
-                .and_modify(|sum| *sum = *sum + size)
-                .or_insert(size);
-        }
+    let claims = pod.status().node_allocatable_resource_claim_statuses().iter();
+    let extra = pod
+        .status()
+        .extra_node_allocatable_resources()
+        .iter()
+        .find(|entry| entry.container_name().is_empty());
+    let extra = extra.into_iter().flat_map(|entry| Entries::<&str>::of(&entry[which]).iter());
+    let sizes = claims.flat_map(|claim| usage(claim, claim.containers().len()));
+    for (name, size) in sizes.chain(extra.map(|(name, size)| (name, amount(Some(size))))) {
+        totals
+            .entry(name.to_owned())
+            .and_modify(|sum| *sum = *sum + size)
+            .or_insert(size);
     }
     totals
 }
 
-fn uncovered_container(pod: &Pod) -> Option<String> {
+fn uncovered_container(pod: &Pod, list: Name) -> Option<String> {
     ["cpu", "memory"].into_iter().find_map(|resource| {
         let pod_limit = pod.spec().resources().limits().get(resource).and_then(parse_quantity)?;
         let shares = shares_by_container(pod, resource);
-        let container = pod.spec().containers().iter().find(|container| {
+        let container = container_list(pod.spec(), list).iter().find(|container| {
             let share = shares.get(container.name()).copied().unwrap_or(Quantity::ZERO);
             container
                 .resources()
@@ -197,7 +212,10 @@ fn uncovered_container(pod: &Pod) -> Option<String> {
 
 /// Returns how much of a resource each container gets from its claims. Upstream: `GetContainerDRAAllocations`.
 fn shares_by_container<'a>(pod: &'a Pod, resource: &str) -> HashMap<&'a str, Quantity> {
-    let mut shares = HashMap::new();
+    let extra = pod.status().extra_node_allocatable_resources().iter();
+    let mut shares: HashMap<_, _> = extra
+        .map(|entry| (entry.container_name(), amount(entry.limits().get(resource))))
+        .collect();
     for claim in pod.status().node_allocatable_resource_claim_statuses() {
         let sizes = usage(claim, 1).filter(|(name, _)| *name == resource);
         let size = sizes.fold(Quantity::ZERO, |sum, (_, size)| sum + size);

@@ -35,7 +35,8 @@ pub fn update(new: &Pod, old: &Pod, options: &Options, errors: &mut Errors) {
         errors.push(FieldError::invalid_named(path, &rendered, detail));
     }
 
-    if !is_supported(old) {
+    let checks_sizes_first = options.features.has(Change::RESIZE_CHECKS_SIZES_FIRST);
+    if !checks_sizes_first && !is_supported(old) {
         errors.push(FieldError::forbidden(path, "Pod running on node without support for resize"));
     }
 
@@ -49,7 +50,7 @@ pub fn update(new: &Pod, old: &Pod, options: &Options, errors: &mut Errors) {
         }
         validate_pod_level_resize(rest, before, &path, errors);
         if options.features.enabled(Gate::DRANodeAllocatableResources) {
-            node_allocatable::validate_pod_level_resize(new, options.features, errors);
+            node_allocatable::validate_pod_level_resize(new, old, options.features, errors);
         }
     }
 
@@ -64,7 +65,11 @@ pub fn update(new: &Pod, old: &Pod, options: &Options, errors: &mut Errors) {
             || options.features.enabled(Gate::InPlacePodVerticalScalingInitContainers)
     };
 
-    for list in [PodSpec::INIT_CONTAINERS, PodSpec::CONTAINERS] {
+    let mut lists = [PodSpec::INIT_CONTAINERS, PodSpec::CONTAINERS];
+    if checks_sizes_first {
+        lists.reverse();
+    }
+    for list in lists {
         let field_path = path.child(list);
         for (i, (container, old)) in container_list(after, list).iter().zip(container_list(before, list)).enumerate() {
             let field_path = field_path.index(i);
@@ -74,6 +79,23 @@ pub fn update(new: &Pod, old: &Pod, options: &Options, errors: &mut Errors) {
                     errors.push(FieldError::forbidden(field_path.child(Container::RESOURCES).child(which), &detail));
                 }
             }
+            if checks_sizes_first
+                && list == PodSpec::INIT_CONTAINERS
+                && is_resizable(list, old)
+                && !equal(container.resources(), old.resources())
+            {
+                forbid_restart(container, field_path, errors);
+            }
+        }
+    }
+
+    let resizes_volumes = options.features.enabled(Gate::InPlacePodVerticalScalingMemoryBackedVolumes);
+    if checks_sizes_first {
+        if resizes_volumes {
+            volume_resize::validate_sizes(after, before, errors);
+        }
+        if !errors.is_empty() {
+            return;
         }
     }
 
@@ -95,17 +117,13 @@ pub fn update(new: &Pod, old: &Pod, options: &Options, errors: &mut Errors) {
             errors.push(FieldError::forbidden(field_path.index(i), detail));
         }
 
-        if container.restart_policy() != Some("Always") && !equal(container, old) {
-            let restarts = |policy: &&ContainerResizePolicy| policy.restart_policy() == "RestartContainer";
-            for _ in container.resize_policy().iter().filter(restarts) {
-                let detail = "non-sidecar init containers with a resize policy of RestartContainer cannot be resized";
-                errors.push(FieldError::forbidden(field_path.index(i), detail));
-            }
+        if !checks_sizes_first && !equal(container, old) {
+            forbid_restart(container, field_path.index(i), errors);
         }
     }
 
-    if options.features.enabled(Gate::InPlacePodVerticalScalingMemoryBackedVolumes) {
-        volume_resize::validate(after, before, errors);
+    if resizes_volumes {
+        volume_resize::validate(after, before, options.features, errors);
         rest.volumes_mut().copy_from(before);
     }
     if !errors.is_empty() {
@@ -117,6 +135,21 @@ pub fn update(new: &Pod, old: &Pod, options: &Options, errors: &mut Errors) {
     if !equal(rest, before) {
         errors.push(FieldError::forbidden(path, MUTABLE));
     }
+}
+
+/// Forbids the resize of an init container that would have to run again for it.
+fn forbid_restart(container: &Container, path: Path, errors: &mut Errors) {
+    let restarts = |policy: &&ContainerResizePolicy| {
+        policy.restart_policy() == "RestartContainer" && container.restart_policy() != Some("Always")
+    };
+    let detail = "non-sidecar init containers with a resize policy of RestartContainer cannot be resized";
+    errors.extend(
+        container
+            .resize_policy()
+            .iter()
+            .filter(restarts)
+            .map(|_| FieldError::forbidden(path, detail)),
+    );
 }
 
 /// Names the kind of pod if it can never be resized.

@@ -84,6 +84,7 @@ pub fn update(new: &Pod, old: &Pod, options: &Options, errors: &mut Errors) {
     validate_claim_statuses(status, new.spec(), errors);
     validate_extended_claim_status(status.extended_resource_claim_status(), new.spec(), options.features, errors);
     node_allocatable::validate_status(new, options.features, errors);
+    super::extra_resources::validate(new, errors);
     volume_health::validate_pod(new, errors);
     validate_ips(status, before, PodStatus::POD_IPS, options.features, errors);
     validate_first_host_ip(status, errors);
@@ -343,10 +344,6 @@ fn validate_claim_statuses(status: &PodStatus, spec: &PodSpec, errors: &mut Erro
 /// Requires valid addresses in `podIPs` or `hostIPs`, at most one per IP family. An old address is not revalidated,
 /// because it may predate strict validation. Upstream: `validatePodIPs`, `validateHostIPs`.
 fn validate_ips(status: &PodStatus, before: &PodStatus, key: Name, features: Features, errors: &mut Errors) {
-    if status[key] == before[key] {
-        return;
-    }
-
     let list = Items::<&PodIP>::of(&status[key]);
     let path = Path::STATUS.child(key);
     let is_new = |ip: &PodIP| Items::<&PodIP>::of(&before[key]).iter().all(|old| old.ip() != ip.ip());
