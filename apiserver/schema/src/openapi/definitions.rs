@@ -126,7 +126,7 @@ impl<'d> Definitions<'d> {
             schema.insert("x-kubernetes-group-version-kind", kinds.into());
         }
 
-        if let Some(unions) = extensions::unions(object) {
+        if let Some(unions) = extensions::unions(object, self.features.release()) {
             schema.insert("x-kubernetes-unions", unions);
         }
         if object.map_type() == MapType::Atomic && object.atomic_in.contains(self.features.release()) {

@@ -2,6 +2,7 @@
 //! them.
 
 use super::operations::capitalize;
+use crate::features::Release;
 use crate::model::Object;
 use crate::{Map as JsonMap, Value, json};
 
@@ -23,7 +24,7 @@ const UNIONS: [(&str, Option<&str>); 9] = [
 const SCHEDULING_UNIONS: [&str; 3] = ["PodGroupSchedulingPolicy", "DisruptionMode", ".PodGroupTemplateReference"];
 
 /// Returns the `x-kubernetes-unions` of a struct.
-pub(super) fn unions(object: &Object) -> Option<Value> {
+pub(super) fn unions(object: &Object, release: Release) -> Option<Value> {
     let name = object.name();
     if object.fields().is_empty() {
         return None;
@@ -35,7 +36,8 @@ pub(super) fn unions(object: &Object) -> Option<Value> {
     };
 
     let mut members = JsonMap::new();
-    for field in object.fields().iter().filter(|field| Some(field.name()) != discriminator) {
+    let fields = object.fields().iter().filter(|field| field.releases().contains(release));
+    for field in fields.filter(|field| Some(field.name()) != discriminator) {
         let mut go_name = String::new();
         capitalize(field.name(), &mut go_name);
         members.insert(field.name().to_owned(), go_name.replace("Oci", "OCI").into());

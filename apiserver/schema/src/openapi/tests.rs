@@ -503,7 +503,11 @@ fn unions_are_published_but_their_empty_members_are_none() {
         ("scheduling.v1beta1.AllDisruptionMode", false),
     ] {
         let schema = catalog().definition(&format!("io.k8s.api.{definition}")).unwrap();
-        assert_eq!(extensions::unions(schema.as_object().unwrap()).is_some(), is_union, "{definition}");
+        assert_eq!(
+            extensions::unions(schema.as_object().unwrap(), Release::LATEST).is_some(),
+            is_union,
+            "{definition}"
+        );
     }
 }
 
