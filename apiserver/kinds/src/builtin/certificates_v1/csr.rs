@@ -4,6 +4,7 @@
 use std::collections::HashMap;
 
 use kuorum_schema::api::certificates_v1::CertificateSigningRequest as Csr;
+use kuorum_schema::features::Release;
 use kuorum_schema::value::ToValue;
 use kuorum_schema::{Value, json};
 
@@ -11,7 +12,7 @@ use super::validate;
 use crate::descriptor::SelectableField;
 use crate::hooks::{Context, Hooks};
 use crate::metadata::Pass;
-use crate::table::{self, AGE, Column, NAME, TablePrinter};
+use crate::table::{self, AGE, Column, Doc, NAME, TablePrinter};
 
 const PASSES: &[Pass] = &[Pass::MetadataCreate, Pass::ObjectUpdate, Pass::MetadataUpdate];
 
@@ -32,11 +33,26 @@ pub const FIELDS: &[SelectableField] = &[SelectableField {
     value: |csr| Csr::of(csr).spec().signer_name().to_owned(),
 }];
 
-/// kube-apiserver's printer still uses the description of the v1beta1 type, which is no longer published.
-const SIGNER_NAME: Column = table::column(
+/// kube-apiserver's printer still uses the descriptions of the v1beta1 type, which is no longer published. 1.38 changed
+/// how they start.
+macro_rules! beta_column {
+    ($name:literal, $before:literal, $after:literal, $rest:literal) => {
+        Column {
+            doc: Doc::Reworded {
+                before: concat!($before, $rest),
+                since: Release::new(38),
+                after: concat!($after, $rest),
+            },
+            ..table::column($name, "string", "")
+        }
+    };
+}
+
+const SIGNER_NAME: Column = beta_column!(
     "SignerName",
-    "string",
-    "Requested signer for the request. It is a qualified name in the form: `scope-hostname.io/name`. If empty, it will be defaulted:\n 1. If it's a kubelet client certificate, it is assigned\n    \"kubernetes.io/kube-apiserver-client-kubelet\".\n 2. If it's a kubelet serving certificate, it is assigned\n    \"kubernetes.io/kubelet-serving\".\n 3. Otherwise, it is assigned \"kubernetes.io/legacy-unknown\".\nDistribution of trust for signers happens out of band. You can select on this field using `spec.signerName`.",
+    "Requested ",
+    "signerName is the requested ",
+    "signer for the request. It is a qualified name in the form: `scope-hostname.io/name`. If empty, it will be defaulted:\n 1. If it's a kubelet client certificate, it is assigned\n    \"kubernetes.io/kube-apiserver-client-kubelet\".\n 2. If it's a kubelet serving certificate, it is assigned\n    \"kubernetes.io/kubelet-serving\".\n 3. Otherwise, it is assigned \"kubernetes.io/legacy-unknown\".\nDistribution of trust for signers happens out of band. You can select on this field using `spec.signerName`."
 );
 
 const TABLE: TablePrinter<Csr> = TablePrinter::new(
@@ -44,7 +60,7 @@ const TABLE: TablePrinter<Csr> = TablePrinter::new(
         NAME,
         AGE,
         SIGNER_NAME,
-        table::column("Requestor", "string", "Base64-encoded PKCS#10 CSR data"),
+        beta_column!("Requestor", "", "request is ", "Base64-encoded PKCS#10 CSR data"),
         table::field(
             "RequestedDuration",
             "string",
