@@ -21,7 +21,7 @@ LITERAL = ("CertificateSigningRequest", "ClusterRoleBinding", "RoleBinding")
 
 def shown(checkout: Path) -> Iterator[tuple[str, str, str]]:
     """The type, field and description of each column that refers to a field."""
-    printers = (checkout / PRINTERS / "printers.go").read_text()
+    printers = (checkout / PRINTERS / "printers.go").read_text().replace("Event{}.InvolvedObject", "ObjectReference{}")
     packages = dict(re.findall(r'^\t(\w+) "(k8s\.io/api/.+)"$', printers, re.MULTILINE))
     for alias, name, field in re.findall(r'(\w+)\.(\w+)\{\}\.SwaggerDoc\(\)\["(\w+)"\]', printers):
         if alias in packages and not name.startswith(LITERAL):
