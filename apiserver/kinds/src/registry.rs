@@ -6,6 +6,7 @@
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, HashSet};
+use std::convert::identity;
 use std::sync::Arc;
 
 use kuorum_schema::catalog;
@@ -77,7 +78,7 @@ impl Registry {
     ///
     /// Fails if the catalog lacks a descriptor's kind, which is a build defect.
     pub fn builtin() -> Result<Self, UnknownKind> {
-        Self::build(Features::default(), &|_| true)
+        Self::build(Features::default(), &|_| true, &identity)
     }
 
     /// Builds the registry that serves the built-in kinds which are available under `features`, and `enabled`.
@@ -86,24 +87,16 @@ impl Registry {
     ///
     /// As [`Registry::builtin`].
     pub fn serving(features: Features, enabled: &dyn Fn(&ResourceDescriptor) -> bool) -> Result<Self, UnknownKind> {
-        Self::build(features, &|descriptor| descriptor.is_available(features) && enabled(descriptor))
+        Self::build(features, &|descriptor| descriptor.is_available(features) && enabled(descriptor), &identity)
     }
 
     /// Builds the registry that serves exactly the built-in kinds that `is_served` selects, shaped by `features`.
+    /// `restrict` has the last word on each descriptor.
     ///
     /// # Errors
     ///
     /// As [`Registry::builtin`].
-    pub fn build(features: Features, is_served: &dyn Fn(&ResourceDescriptor) -> bool) -> Result<Self, UnknownKind> {
-        Self::build_with(features, is_served, &|descriptor| descriptor)
-    }
-
-    /// Like [`Registry::build`], but `restrict` has the last word on each descriptor.
-    ///
-    /// # Errors
-    ///
-    /// As [`Registry::builtin`].
-    pub fn build_with(
+    pub fn build(
         features: Features,
         is_served: &dyn Fn(&ResourceDescriptor) -> bool,
         restrict: &dyn Fn(ResourceDescriptor) -> ResourceDescriptor,

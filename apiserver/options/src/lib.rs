@@ -213,8 +213,9 @@ pub struct Config {
     /// next release raises the cluster's for good, and a lower one is rejected.
     #[arg(long, value_name = "VERSION", value_parser = kuorum_cache::kubernetes_version::parse_flag, help_heading = "APIs and features")]
     pub emulated_version: Option<Release>,
-    /// Kubernetes release, such as 1.35, whose CEL functions new expressions may use. A value that is not the served
-    /// release or one of the three before it gets a warning.
+    /// Kubernetes release, such as 1.35, whose CEL functions new expressions may use. Naming the served release also
+    /// turns on the gates that rule out a downgrade. A value that is not that release or one of the three before it gets
+    /// a warning.
     #[arg(long, value_name = "VERSION", value_delimiter = ',', help_heading = "APIs and features")]
     pub min_compatibility_version: Vec<String>,
     /// Comma-separated `Name=true` or `Name=false` pairs. AllAlpha and AllBeta stand for all gates of that stage. A

@@ -74,7 +74,7 @@ impl RuntimeConfig {
 
     /// Builds the registry of what is served under `features`.
     pub fn registry(&self, features: Features) -> Result<Registry, UnknownKind> {
-        Registry::build_with(features, &|descriptor| self.serves(descriptor, features), &|descriptor| {
+        Registry::build(features, &|descriptor| self.serves(descriptor, features), &|descriptor| {
             self.without_disabled_subresources(descriptor)
         })
     }

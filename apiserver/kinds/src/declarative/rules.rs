@@ -2,7 +2,7 @@
 //! documents its notation.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::LazyLock;
+use std::sync::{LazyLock, OnceLock};
 
 use kuorum_schema::Schema;
 use kuorum_schema::features::{Features, Gate, Release, Releases};
@@ -124,14 +124,15 @@ impl FieldRules {
     }
 }
 
-/// The fields of each definition, in each release.
-static RULES: LazyLock<BTreeMap<Release, Definitions>> = LazyLock::new(|| {
-    Release::all()
-        .map(|release| (release, parse_table(Features::defaults(release))))
-        .collect()
-});
-
+/// The fields of each definition.
 type Definitions = HashMap<&'static str, Vec<FieldRules>>;
+
+/// A server needs only the release that it serves, so each is parsed on first use.
+fn definitions(release: Release) -> Option<&'static Definitions> {
+    static PARSED: LazyLock<BTreeMap<Release, OnceLock<Definitions>>> =
+        LazyLock::new(|| Release::all().map(|release| (release, OnceLock::new())).collect());
+    Some(PARSED.get(&release)?.get_or_init(|| parse_table(Features::defaults(release))))
+}
 
 fn parse_table(features: Features) -> Definitions {
     let mut rules: HashMap<_, Vec<_>> = HashMap::new();
@@ -157,7 +158,7 @@ fn parse_table(features: Features) -> Definitions {
 pub fn of(schema: &Schema, release: Release) -> &'static [FieldRules] {
     schema
         .as_object()
-        .and_then(|object| RULES.get(&release)?.get(object.name()))
+        .and_then(|object| definitions(release)?.get(object.name()))
         .map_or(&[], Vec::as_slice)
 }
 
@@ -244,8 +245,8 @@ mod tests {
 
     #[test]
     fn every_rule_of_the_table_is_implemented() {
-        let rules = RULES
-            .values()
+        let rules = Release::all()
+            .filter_map(definitions)
             .flat_map(HashMap::values)
             .flatten()
             .flat_map(|field| &field.tags)
@@ -256,7 +257,7 @@ mod tests {
 
     #[test]
     fn every_field_of_the_table_is_in_the_catalog() {
-        for (definition, fields) in RULES.values().flatten() {
+        for (definition, fields) in Release::all().filter_map(definitions).flatten() {
             let schema = catalog().definition(definition).unwrap();
             for field in fields {
                 let path: Vec<&str> = [field.name].into_iter().chain(field.subfield).collect();
