@@ -148,7 +148,7 @@ mod tests {
             fields: Vec::new(),
         };
         let resource = Resource::new(spec, CachePolicy::Always, &context);
-        resource.replace(Vec::new(), 0, &[]);
+        resource.replace(Vec::new(), 0, &[], tokio::time::Instant::now());
         (context, resource)
     }
 

@@ -115,8 +115,9 @@ impl Caches {
 
     /// Replaces the objects of a resource, as after a gap in the events, or loads an unloaded one.
     pub fn reload<'a>(resource: &Resource, kvs: impl Iterator<Item = &'a v1::KeyValue>, revision: u64) {
+        let started = Instant::now();
         let decode = |kv: &v1::KeyValue| resource.decode_value(&kv.key, &kv.value, kv.create_revision, kv.mod_revision);
-        resource.replace(kvs.map(decode).collect(), revision, &[]);
+        resource.replace(kvs.map(decode).collect(), revision, &[], started);
     }
 
     /// Applies whole transactions in revision order. Only one caller at a time may do so.

@@ -9,6 +9,7 @@ mod view;
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
 
 use kuorum_schema::Schema;
 use parking_lot::Mutex;
@@ -136,6 +137,11 @@ impl Resource {
 
     pub fn weight(&self) -> usize {
         self.shared.weight.load(Ordering::Relaxed)
+    }
+
+    /// Records how long a list has waited for the cache to be fresh.
+    pub fn record_read_wait(&self, duration: Duration) {
+        self.shared.metrics.read_waited(duration);
     }
 
     /// Has [some objects](Object::is_encoded_eagerly) encoded as protobuf of `schema` when they change. In a cluster,

@@ -1,7 +1,7 @@
 //! Per-resource metrics, with the names and labels of kube-apiserver's watch cache and etcd client metrics.
 
 use std::sync::OnceLock;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use metrics::{Counter, Gauge, Histogram, Label};
 
@@ -10,6 +10,10 @@ pub(crate) struct ResourceMetrics {
     labels: [Label; 2],
     events: [Counter; 3],
     revision: Gauge,
+    /// These three are registered on first use, because most resources never need them.
+    replayed: OnceLock<Counter>,
+    dispatch_seconds: OnceLock<Histogram>,
+    read_wait_seconds: OnceLock<Histogram>,
     /// Indexed by operation, and registered on first use.
     requests: [OnceLock<RequestMetrics>; 3],
 }
@@ -53,7 +57,15 @@ impl ResourceMetrics {
         ]
         .map(|name| metrics::counter!(name, labels.iter()));
         let revision = metrics::gauge!("apiserver_watch_cache_resource_version", labels.iter());
-        ResourceMetrics { labels, events, revision, requests: Default::default() }
+        ResourceMetrics {
+            labels,
+            events,
+            revision,
+            replayed: OnceLock::new(),
+            dispatch_seconds: OnceLock::new(),
+            read_wait_seconds: OnceLock::new(),
+            requests: Default::default(),
+        }
     }
 
     /// Counts events received from the store.
@@ -62,13 +74,35 @@ impl ResourceMetrics {
     }
 
     /// Counts a load of all objects, which were read at `revision`.
-    pub fn initialized(&self, revision: u64) {
+    pub fn initialized(&self, revision: u64, duration: Duration) {
         metrics::counter!("apiserver_watch_cache_initializations_total", self.labels.iter()).increment(1);
+        metrics::histogram!("apiserver_watch_cache_initialization_duration_seconds", self.labels.iter())
+            .record(duration);
         self.advanced(revision);
     }
 
     pub fn advanced(&self, revision: u64) {
         self.revision.set(revision as f64);
+    }
+
+    /// Counts events that a watcher has taken from its initial state or from history.
+    pub fn replayed(&self, events: usize) {
+        let register = || metrics::counter!("apiserver_init_events_total", self.labels.iter());
+        self.replayed.get_or_init(register).increment(events as u64);
+    }
+
+    /// Records how long after their arrival a watcher has taken new events. That is the only stage of a dispatch.
+    pub fn dispatched(&self, events: usize, delay: Duration) {
+        let register = || {
+            let labels = [&self.labels[..], &[Label::new("stage", "watcher_queue_latency")]].concat();
+            metrics::histogram!("apiserver_watch_events_dispatch_duration_seconds", labels)
+        };
+        self.dispatch_seconds.get_or_init(register).record_many(delay, events);
+    }
+
+    pub fn read_waited(&self, duration: Duration) {
+        let register = || metrics::histogram!("apiserver_watch_cache_read_wait_seconds", self.labels.iter());
+        self.read_wait_seconds.get_or_init(register).record(duration);
     }
 
     /// Counts a watcher that was terminated for being too slow.

@@ -5,6 +5,7 @@ use tokio::time::Instant;
 
 use crate::error::StoreError;
 use crate::resource::{Resource, View};
+use crate::resource_metrics::ResourceMetrics;
 use crate::snapshot::{Snapshot, SnapshotCursor};
 use crate::watch::{
     Batch, BucketKey, Filter, Hub, Initial, Revisions, Scope, Selection, WatchError, WatchSource, WatchStart, Watcher,
@@ -129,7 +130,7 @@ impl WatchSource for Resource {
         Box::pin(self.clone().index_since(after))
     }
 
-    fn watcher_terminated(&self) {
-        self.shared.metrics.watcher_terminated();
+    fn metrics(&self) -> &ResourceMetrics {
+        &self.shared.metrics
     }
 }

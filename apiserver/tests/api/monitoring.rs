@@ -26,6 +26,15 @@ pub fn sum(text: &str, name: &str, labels: &str) -> Option<f64> {
     (!values.is_empty()).then(|| values.iter().sum())
 }
 
+/// Returns the body of a watch after its first chunk.
+async fn open_watch(server: &Server, path: &str) -> impl BodyExt<Error: std::fmt::Debug> + Unpin + use<> {
+    let connection = kuorum_apiserver_access::auth::ClientConnection::internal();
+    let request = http::Request::get(path).body(kuorum_apiserver_http::body::Payload::from(bytes::Bytes::new()));
+    let mut watch = server.app.handle(connection.into(), request.unwrap()).await.into_body();
+    watch.frame().await.unwrap().unwrap();
+    watch
+}
+
 #[tokio::test]
 async fn flags_disable_metrics_and_limit_the_values_of_labels() {
     if rerun_in_subprocess() {
@@ -49,6 +58,31 @@ async fn flags_disable_metrics_and_limit_the_values_of_labels() {
     assert_eq!(sum(&text, "kubernetes_healthcheck", ""), None);
     assert_eq!(sum(&slis, "kubernetes_healthcheck", ""), None);
     assert!(sum(&slis, "process_start_time_seconds", "").is_some());
+}
+
+#[tokio::test]
+async fn only_events_after_the_start_of_a_watch_count_as_dispatched() {
+    if rerun_in_subprocess() {
+        return;
+    }
+
+    monitoring::start();
+    let server = Server::start().await;
+    let first = server.post(CONFIG_MAPS, &config_map("a")).await.is(201).json();
+    server.post(CONFIG_MAPS, &config_map("b")).await.is(201);
+    let path =
+        format!("{CONFIG_MAPS}?watch=1&resourceVersion={}", first["metadata"]["resourceVersion"].as_str().unwrap());
+
+    // The second watch gets the new event from the first one's encoding.
+    let mut watches = [open_watch(&server, &path).await, open_watch(&server, &path).await];
+    server.post(CONFIG_MAPS, &config_map("c")).await.is(201);
+    for watch in &mut watches {
+        watch.frame().await.unwrap().unwrap();
+    }
+
+    let text = String::from_utf8(server.get("/metrics").await.is(200).body).unwrap();
+    let names = ["apiserver_init_events_total", "apiserver_watch_events_dispatch_duration_seconds_count"];
+    assert_eq!(names.map(|name| sum(&text, name, r#"resource="configmaps""#)), [Some(2.0); 2]);
 }
 
 #[tokio::test]
@@ -79,13 +113,7 @@ async fn metrics_include_the_series_used_by_alerts() {
     server.call_with("GET", TEMPLATES, &wrong, None::<String>).await.is(401);
 
     // Keep a watch open during the scrape.
-    let connection = kuorum_apiserver_access::auth::ClientConnection::internal();
-    let request = http::Request::get(format!("{TEMPLATES}?watch=1&allowWatchBookmarks=1"));
-    let request = request
-        .body(kuorum_apiserver_http::body::Payload::from(bytes::Bytes::new()))
-        .unwrap();
-    let mut watch = server.app.handle(connection.into(), request).await.into_body();
-    watch.frame().await.unwrap().unwrap();
+    let watch = open_watch(&server, &format!("{TEMPLATES}?watch=1&allowWatchBookmarks=1")).await;
 
     let response = server.get("/metrics").await.is(200);
     let text = String::from_utf8(response.body).unwrap();
@@ -135,6 +163,9 @@ async fn metrics_include_the_series_used_by_alerts() {
         ("apiserver_storage_events_received_total", kind.to_owned(), 2.0),
         ("apiserver_watch_cache_events_dispatched_total", kind.to_owned(), 2.0),
         ("apiserver_watch_cache_initializations_total", kind.to_owned(), 1.0),
+        ("apiserver_watch_cache_initialization_duration_seconds_count", kind.to_owned(), 1.0),
+        ("apiserver_watch_cache_read_wait_seconds_count", kind.to_owned(), 1.0),
+        ("apiserver_init_events_total", kind.to_owned(), 1.0),
         ("etcd_request_duration_seconds_count", format!("{kind},operation=\"create\""), 2.0),
         ("etcd_requests_total", format!("{kind},operation=\"update\""), 1.0),
         ("etcd_request_errors_total", format!("{kind},operation=\"create\""), 0.0),

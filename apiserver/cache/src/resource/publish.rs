@@ -4,6 +4,8 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use tokio::time::Instant;
+
 use super::contents::Contents;
 use super::{DecodedValue, Resource};
 use crate::invariants::debit;
@@ -21,6 +23,7 @@ impl Resource {
         &self,
         values: Vec<DecodedValue>,
         revision: u64,
+        started: Instant,
         publish: impl FnOnce(&Arc<Contents>),
     ) -> Result<(), TooLarge> {
         let mut objects = Vec::with_capacity(values.len());
@@ -46,7 +49,7 @@ impl Resource {
         // The hub's lock is also taken by the task that applies the events of other resources, so this comes before it.
         let observed = self.shared.observers.replace_in_steps(&objects, budget);
         self.reset_hub(revision, || publish(&contents));
-        self.shared.metrics.initialized(revision);
+        self.shared.metrics.initialized(revision, started.elapsed());
         self.account_for_all(replaced, &objects);
         observed.and_then(|()| self.shared.event_handlers.replace_in_steps(&objects, budget))
     }

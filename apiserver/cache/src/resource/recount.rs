@@ -65,7 +65,7 @@ mod tests {
         let resource = Resource::new(spec, CachePolicy::Always, &Arc::default());
 
         let object = resource.decode_value(b"/registry/core/things/a", &value::named("a"), 5, 5);
-        resource.replace(vec![object], 5, &[]);
+        resource.replace(vec![object], 5, &[], tokio::time::Instant::now());
         assert_eq!(resource.check_invariants(), Ok(()));
         resource
     }

@@ -105,8 +105,9 @@ impl Resource {
     }
 
     /// Makes the resource `Cached` with these objects, which are in strict key order, and with the events that have
-    /// followed them. All watches end. If the indexes do not fit, the resource is unloaded instead.
-    pub(crate) fn replace(&self, values: Vec<DecodedValue>, revision: u64, backlog: &[v1::Event]) {
+    /// followed them. All watches end. If the indexes do not fit, the resource is unloaded instead. The load began at
+    /// `started`.
+    pub(crate) fn replace(&self, values: Vec<DecodedValue>, revision: u64, backlog: &[v1::Event], started: Instant) {
         let writer = self.shared.writer.lock();
         if self.is_unregistered() {
             return;
@@ -121,7 +122,7 @@ impl Resource {
                 self.enter(Residence::Loading(Some(contents.clone())));
             }
         };
-        if self.show(values, revision, publish).is_ok() {
+        if self.show(values, revision, started, publish).is_ok() {
             self.catch_up(backlog);
         } else {
             drop(writer);
@@ -130,10 +131,10 @@ impl Resource {
     }
 
     /// Builds the indexes of a background load. Readers see its objects only after [`Resource::finish_load`].
-    pub(crate) fn stage(&self, values: Vec<DecodedValue>, revision: u64) -> Result<(), TooLarge> {
+    pub(crate) fn stage(&self, values: Vec<DecodedValue>, revision: u64, started: Instant) -> Result<(), TooLarge> {
         let _writer = self.shared.writer.lock();
         let Some(state) = self.absent_state() else { return Ok(()) };
-        self.show(values, revision, |contents| self.enter(state(Some(contents.clone()))))
+        self.show(values, revision, started, |contents| self.enter(state(Some(contents.clone()))))
             .inspect_err(|TooLarge| self.leave_for(state(None), revision))
     }
 

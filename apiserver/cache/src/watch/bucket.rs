@@ -145,6 +145,8 @@ pub(crate) struct SharedChunk {
     pub bytes: Bytes,
     pub sizes: EventSizes,
     pub revision: u64,
+    /// When the cache received the first event.
+    pub received: Option<Instant>,
 }
 
 /// The result of polling a bucket at a position.

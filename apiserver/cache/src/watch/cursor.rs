@@ -8,6 +8,7 @@ use std::task::{Context, Poll, ready};
 use bytes::Bytes;
 use futures_util::TryFutureExt;
 use futures_util::future::BoxFuture;
+use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::WatchError;
@@ -16,6 +17,7 @@ use super::event::{Batch, ChunkLimits, Event, Inspects, Revisions};
 use super::hub::{Hub, Subscription};
 use super::recent::Missed;
 use super::sizes::EventSizes;
+use crate::resource_metrics::ResourceMetrics;
 
 /// From this many watchers in a bucket on, a pass that fills the ring for all of them is worth its cost.
 const SHARED_PASS_WATCHERS_MIN: usize = 8;
@@ -31,8 +33,7 @@ pub(crate) trait WatchSource: Send + Sync {
     fn read(&self, bucket: BucketKey, range: Revisions) -> BoxFuture<'static, Result<Batch, WatchError>>;
     /// Tries to extend the hub's index back to `after`.
     fn extend_index(&self, after: u64) -> BoxFuture<'static, Result<(), WatchError>>;
-    /// Counts a watcher that compaction has overtaken.
-    fn watcher_terminated(&self);
+    fn metrics(&self) -> &ResourceMetrics;
 }
 
 pub(super) struct EventCursor {
@@ -147,9 +148,25 @@ impl EventCursor {
     pub fn share(&self, batch: &Batch, format: u64, bytes: Bytes, sizes: EventSizes) {
         let to = self.subscription.position;
         let from = to - batch.events.len() as u64;
-        self.subscription
-            .bucket
-            .share(SharedChunk { format, from, to, bytes, sizes, revision: batch.reached });
+        let received = batch.events.first().and_then(|event| event.received());
+        self.subscription.bucket.share(SharedChunk {
+            format,
+            from,
+            to,
+            bytes,
+            sizes,
+            revision: batch.reached,
+            received,
+        });
+    }
+
+    /// Records a chunk in the metrics. `received` is the arrival of its first event, if that was new to the watch.
+    pub fn record(&self, sizes: &EventSizes, received: Option<Instant>) {
+        match (sizes.events(), received) {
+            (0, _) => {}
+            (events, Some(received)) => self.source.metrics().dispatched(events, received.elapsed()),
+            (events, None) => self.source.metrics().replayed(events),
+        }
     }
 
     /// Moves to the newest revision and returns it, unless events are pending or the cache has not reached `start`.
@@ -199,7 +216,7 @@ impl EventCursor {
         self.read = None;
 
         if let Err(WatchError::Expired { .. }) = batch {
-            self.source.watcher_terminated();
+            self.source.metrics().watcher_terminated();
         }
         Poll::Ready(batch)
     }

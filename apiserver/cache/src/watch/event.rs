@@ -3,6 +3,7 @@
 use std::sync::{Arc, OnceLock};
 
 use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::Instant;
 
 use crate::object::Object;
 
@@ -33,6 +34,8 @@ pub struct Event {
     after: Option<Arc<Object>>,
     /// Whether the cache does not hold `after`.
     owns_after: bool,
+    /// When the cache received the event, unless it was read again from the store.
+    received: Option<Instant>,
     /// `before` at this event's revision, built for the first watcher that needs it.
     deleted: OnceLock<Arc<Object>>,
 }
@@ -53,6 +56,7 @@ impl Event {
             before,
             after,
             owns_after: false,
+            received: None,
             deleted: OnceLock::new(),
         }
     }
@@ -60,6 +64,14 @@ impl Event {
     /// Sets whether the new version counts towards this event's memory.
     pub(crate) fn owning_after(self, owns_after: bool) -> Self {
         Event { owns_after, ..self }
+    }
+
+    pub(super) fn received_at(self, now: Instant) -> Self {
+        Event { received: Some(now), ..self }
+    }
+
+    pub(super) fn received(&self) -> Option<Instant> {
+        self.received
     }
 
     /// Whether a watcher must read this event from the store, because it may need the evicted previous version.

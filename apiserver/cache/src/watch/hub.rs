@@ -81,6 +81,7 @@ impl Hub {
     ///
     /// Changes that are out of order end all watches instead. Their clients resume from the store.
     pub fn publish(&self, changes: &[Change], publish: impl FnOnce()) {
+        let received = Instant::now();
         let mut state = self.state.lock();
         let newest = state.recent.newest();
         let revisions = changes.iter().map(|change| change.revision);
@@ -97,7 +98,7 @@ impl Hub {
         for change in changes {
             let after = change.whole.as_ref().or(change.after.as_ref());
             let event = Event::new(change.revision, change.before.clone(), after.cloned());
-            let event = Arc::new(event.owning_after(change.whole.is_some()));
+            let event = Arc::new(event.owning_after(change.whole.is_some()).received_at(received));
             buckets.for_each_matching(&event, |bucket| {
                 if bucket.push(event.clone()) {
                     touched.push(bucket.clone());

@@ -21,6 +21,10 @@ impl EventSizes {
         class.bytes = class.bytes.saturating_add(bytes.try_into().unwrap_or(u32::MAX));
     }
 
+    pub(super) fn events(&self) -> usize {
+        self.0.iter().map(|class| class.events as usize).sum()
+    }
+
     /// Returns the classes that have events.
     pub fn classes(&self) -> impl Iterator<Item = SizeClass> {
         self.0.iter().copied().filter(|class| class.events > 0)

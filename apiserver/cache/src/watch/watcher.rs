@@ -84,6 +84,8 @@ pub struct Watcher {
     cursor: EventCursor,
     /// Events up to this revision are not for this watcher.
     after: u64,
+    /// Events up to this revision had arrived before the watch began.
+    history_end: u64,
 }
 
 /// The objects of one revision, in parts.
@@ -105,6 +107,7 @@ impl Watcher {
         initial: Initial,
         after: u64,
     ) -> Self {
+        let history_end = subscription.joined;
         let cursor = EventCursor::new(resource, subscription, selection.inspects(), after);
         Watcher {
             staging: false,
@@ -116,6 +119,7 @@ impl Watcher {
             read_ahead: None,
             cursor,
             after,
+            history_end,
         }
     }
 
@@ -190,7 +194,8 @@ impl Watcher {
 
             let shared_format = self.selection.shareable.then(|| format.id());
             match ready!(self.cursor.poll_next(cx, shared_format, limits))? {
-                Next::Encoded(SharedChunk { bytes, sizes, revision, .. }) => {
+                Next::Encoded(SharedChunk { bytes, sizes, revision, received, .. }) => {
+                    self.cursor.record(&sizes, received);
                     return Poll::Ready(Ok(Chunk { bytes, sizes, revision, initial_end: None }));
                 }
                 Next::Live(batch) if batch.events.len() <= limits.events => {
@@ -227,6 +232,9 @@ impl Watcher {
         for (kind, object) in selected {
             sizes.add(write_line(format, kind, object, &mut out));
         }
+
+        let new = events.first().filter(|event| event.revision() > self.history_end);
+        self.cursor.record(&sizes, new.and_then(|event| event.received()));
         Chunk { bytes: Bytes::from(out), sizes, revision, initial_end: None }
     }
 
@@ -320,6 +328,7 @@ impl Watcher {
             }
         }
 
+        self.cursor.record(&sizes, None);
         if initial_end.is_some() {
             self.initial = None;
             self.pinned = None;

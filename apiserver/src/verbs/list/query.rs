@@ -1,5 +1,7 @@
 //! What a list asks for, and the reading of its pages at the right revision.
 
+use std::time::Instant;
+
 use http::StatusCode;
 use kuorum_apiserver_http::request::options::ListOptions;
 use kuorum_apiserver_http::status::ApiError;
@@ -78,7 +80,10 @@ impl Query {
         mut holds: Holds,
     ) -> Result<Page, ApiError> {
         let token = parse_token(options)?;
-        let exact_revision = self.wait_for_revision(request, options, token.as_ref()).await?;
+        let started = Instant::now();
+        let fresh = self.wait_for_revision(request, options, token.as_ref()).await;
+        self.resource.record_read_wait(started.elapsed());
+        let exact_revision = fresh?;
         let prefix = self.omitted_prefix(request);
 
         let scan = Scan {

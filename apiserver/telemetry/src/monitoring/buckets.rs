@@ -16,6 +16,11 @@ const STREAMED_LIST_DURATIONS: &[f64] = &[
     0.05, 0.1, 0.2, 0.4, 0.6, 0.8, 1.0, 1.25, 1.5, 2.0, 3.0, 4.0, 5.0, 6.0, 8.0, 10.0, 15.0, 20.0, 30.0, 45.0, 60.0,
     90.0, 120.0, 180.0, 300.0,
 ];
+/// Buckets for the delay of watch events, and for the loads of the watch cache, in seconds.
+const DISPATCH_DURATIONS: &[f64] = &[0.000_1, 0.000_5, 0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0];
+const LOAD_DURATIONS: &[f64] = &[0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0, 180.0, 600.0];
+/// Buckets for the wait for a fresh cache, in seconds.
+const READ_WAITS: &[f64] = &[0.005, 0.025, 0.05, 0.1, 0.2, 0.4, 0.6, 0.8, 1.0, 1.25, 1.5, 2.0, 3.0];
 /// Buckets for authentication and authorization, in seconds: 1 ms to 16 s, doubling.
 const AUTH_DURATIONS: &[f64] =
     &[0.001, 0.002, 0.004, 0.008, 0.016, 0.032, 0.064, 0.128, 0.256, 0.512, 1.024, 2.048, 4.096, 8.192, 16.384];
@@ -47,6 +52,9 @@ pub fn for_metric(name: &str) -> &'static [f64] {
         "apiserver_response_sizes" => SIZES,
         "apiserver_watch_events_sizes" => EVENT_SIZES,
         "apiserver_watch_list_duration_seconds" => STREAMED_LIST_DURATIONS,
+        "apiserver_watch_events_dispatch_duration_seconds" => DISPATCH_DURATIONS,
+        "apiserver_watch_cache_initialization_duration_seconds" => LOAD_DURATIONS,
+        "apiserver_watch_cache_read_wait_seconds" => READ_WAITS,
         "authentication_duration_seconds" | "authorization_duration_seconds" => AUTH_DURATIONS,
         "apiserver_authorization_webhook_duration_seconds" => AUTHORIZER_DURATIONS,
         "apiserver_authorization_match_condition_evaluation_seconds" => MATCH_DURATIONS,

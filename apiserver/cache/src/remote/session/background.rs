@@ -165,7 +165,7 @@ impl BackgroundLoads {
             Outcome::Staged => resource.finish_load(&backlog),
             Outcome::Listed { values, revision } => {
                 tracing::info!(prefix = resource.spec().prefix, "a resource fits into memory again");
-                resource.replace(values, revision, &backlog);
+                resource.replace(values, revision, &backlog, started);
             }
             Outcome::TooLarge(bytes) => match store.upgrade() {
                 Some(store) if resource.is_loading() => store.make_room_for(&resource, bytes),
@@ -188,6 +188,7 @@ impl BackgroundLoads {
 
 /// Loads the objects of a revision that is not older than `since`, where the backlog begins.
 async fn load(reader: Reader, range: v1::RangeRequest, resource: Resource, since: u64) -> Outcome {
+    let started = Instant::now();
     let prefix = &resource.spec().prefix;
     let mut listing = Listing::default();
     let listed = list(&reader, range, &resource, since, &mut listing).await;
@@ -209,7 +210,7 @@ async fn load(reader: Reader, range: v1::RangeRequest, resource: Resource, since
     }
 
     let objects = values.len();
-    let stage = || resource.stage(values, revision);
+    let stage = || resource.stage(values, revision, started);
     let staged = match Handle::current().runtime_flavor() {
         RuntimeFlavor::MultiThread if objects > INDEXED_ON_WORKER_MAX => tokio::task::block_in_place(stage),
         _ => stage(),

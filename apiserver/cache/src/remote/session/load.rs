@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use kuorum_proto::v1;
+use tokio::time::Instant;
 
 use super::listing::{Listing, LoadError, Reader};
 use super::{Session, SessionEnd};
@@ -56,6 +57,7 @@ impl Session {
         position: Option<v1::Position>,
     ) -> Result<(), SessionEnd> {
         self.background.cancel().await;
+        let started = Instant::now();
         let reader = self.reader(client);
         let (resources, mut listing) = self.list_what_fits(reader, position).await?;
         let Listing { revision, history, restored_at, ended_at, .. } = listing;
@@ -64,7 +66,7 @@ impl Session {
         let is_restored = self.position.history().is_some() && restored_at.max(ended_at) > self.revision();
         let total = listing.objects();
         for resource in resources {
-            resource.replace(listing.take(&resource), revision, &[]);
+            resource.replace(listing.take(&resource), revision, &[], started);
         }
 
         for resource in store.resources().into_iter().filter(Resource::is_uncached) {
