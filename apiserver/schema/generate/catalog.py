@@ -15,7 +15,7 @@ Lines of the output, separated by tabs; a type is referred to by its position, `
                                                      (2.1: field 1 of the message in field 2; 0: not in the message);
                                                      ls, lk, ps, pk, df, gt: list type, map keys, patch strategy,
                                                      merge key, default, feature gates; mk: the Go type of a map's keys
-    N  definition  Go type  type  enum values        a named type that is not a struct
+    N  definition  Go type  type  enum values        a named type that is not a struct; "" is the empty value
 
 Types: s string, b bool, i int32, l int64, d float64, y bytes, t Time, T MicroTime, q Quantity,
 o IntOrString, J JSON, R RawExtension, F FieldsV1, [x list of x, {x map to x, *x pointer to x (in a list or map),
@@ -149,7 +149,7 @@ class Catalog:
             token, _ = self.token(declared, declared.underlying)
             values = []
             if declared.markers.keys() & {"enum", "k8s:enum"}:
-                values = sorted(self.constants(declared))
+                values = [value or '""' for value in sorted(self.constants(declared))]
             return ["N\t%s\t%s\t%s\t%s" % (definition, go_type, token, "|".join(values))]
         published = self.definitions.get(definition)
         flags = "a" if "atomic" in declared.markers.get("structType", []) else ""

@@ -73,6 +73,8 @@ impl Change {
     pub const EMPTY_STORAGE_CLASS_PARAMETERS: Self = Self(Release::new(36));
     /// The gates for suspended Jobs also apply to one that has never started, before it has the condition `Suspended`.
     pub const MUTABLE_UNSTARTED_JOBS: Self = Self(Release::new(36));
+    /// In OpenAPI v3, DeleteOptions and WatchEvent name only the document's group and the core group.
+    pub const SCOPED_OPENAPI_KINDS: Self = Self(Release::new(36));
     /// A CSIDriver has `preventPodSchedulingIfMissing`. Its gate, VolumeLimitScaling, is older.
     pub const CSI_DRIVER_PREVENTS_SCHEDULING: Self = Self(Release::new(36));
     /// A PodCertificateRequest may have a PKCS #10 request instead of a key and the proof of its possession.

@@ -8,7 +8,7 @@ use super::descriptions::Descriptions;
 use super::{OpenApiVersion, Publisher, extensions};
 use crate::catalog::catalog;
 use crate::features::{Features, Gate};
-use crate::model::{AnyKind, Field, List, MapType, Node, Object, Omit, ScalarKind, Schema};
+use crate::model::{AnyKind, Field, GroupVersionKind, List, MapType, Node, Object, Omit, ScalarKind, Schema};
 
 pub(super) const META: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.";
 const APIEXTENSIONS: &str = "io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.";
@@ -23,6 +23,8 @@ pub(super) struct Definitions<'d> {
     publisher: Publisher,
     pub(super) features: Features,
     pub(super) descriptions: &'d Descriptions,
+    /// The only group and version, besides the core group, for which the kinds of all groups are published.
+    pub(super) scope: Option<(&'d str, &'d str)>,
     done: BTreeMap<String, Value>,
     pending: BTreeSet<String>,
 }
@@ -39,6 +41,7 @@ impl<'d> Definitions<'d> {
             publisher,
             features,
             descriptions,
+            scope: None,
             done: BTreeMap::new(),
             pending: BTreeSet::new(),
         }
@@ -120,6 +123,7 @@ impl<'d> Definitions<'d> {
             .filter(|served| {
                 self.publisher == Publisher::ApiServer || !GROUPS_NOT_IN_CRD_DOCUMENTS.contains(&&*served.group)
             })
+            .filter(|served| self.is_in_scope(served))
             .map(|served| json!({"group": served.group, "kind": served.kind, "version": served.version}))
             .collect();
         if !kinds.is_empty() {
@@ -135,6 +139,15 @@ impl<'d> Definitions<'d> {
             schema.insert("x-kubernetes-map-type", "granular".into());
         }
         schema.into()
+    }
+
+    /// Upstream: `filterScopedGVKs`.
+    fn is_in_scope(&self, served: &GroupVersionKind) -> bool {
+        let is_in_all_groups = matches!(&*served.kind, "DeleteOptions" | "WatchEvent");
+        !is_in_all_groups
+            || self
+                .scope
+                .is_none_or(|scope| [scope, ("", "v1")].contains(&(&served.group, &served.version)))
     }
 
     fn field_schema(&mut self, definition: &str, field: &Field) -> Value {

@@ -11,6 +11,7 @@ use super::operations::{self, Operation, Path, ResponseBody};
 use super::render::path_item;
 use super::writer::{Writer, frame};
 use super::{Encoding, OpenApiVersion, Publisher, Resource, custom};
+use crate::changes::Change;
 use crate::features::{Features, Release};
 
 pub use super::writer::DocumentFragment;
@@ -101,6 +102,10 @@ impl<'r> Builder<'r> {
         };
 
         let mut definitions = Definitions::new(dialect, publisher, self.features, &self.descriptions);
+        if dialect == OpenApiVersion::V3 && !only_custom && self.features.has(Change::SCOPED_OPENAPI_KINDS) {
+            definitions.scope = resources().next().map(|resource| (&*resource.group, &*resource.version));
+        }
+
         let mut writer = Writer::new(dialect, encoding, publisher);
         for part in parts.iter().filter(|part| !custom(part)) {
             if let Some(path) = discovery_path(part) {

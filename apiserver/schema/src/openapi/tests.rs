@@ -496,6 +496,26 @@ fn enum_values_of_built_in_types_follow_their_gate() {
 }
 
 #[test]
+fn an_enum_may_have_the_empty_string() {
+    let source = &v3("api/v1")["components"]["schemas"]["io.k8s.api.core.v1.HostPathVolumeSource"];
+    assert_eq!(source["properties"]["type"]["enum"][0], "");
+}
+
+#[test]
+fn from_1_36_the_kinds_of_all_groups_name_only_those_of_their_document() {
+    let groups = |minor| {
+        let document =
+            Builder::new(&sample(), Features::defaults(Release::new(minor))).v3("apis/apps/v1", Encoding::Json);
+        let document: Value = serde_json::from_slice(&document).unwrap();
+        let options = &document["components"]["schemas"]["io.k8s.apimachinery.pkg.apis.meta.v1.DeleteOptions"];
+        let kinds = options["x-kubernetes-group-version-kind"].as_array().unwrap();
+        Vec::from_iter(kinds.iter().map(|kind| kind["group"].clone()))
+    };
+    assert_eq!(groups(36), ["", "apps"]);
+    assert!(groups(35).contains(&"batch".into()));
+}
+
+#[test]
 fn unions_are_published_but_their_empty_members_are_none() {
     for (definition, is_union) in [
         ("lifecycle.v1alpha1.EvictionTarget", true),
