@@ -174,6 +174,7 @@ struct WebhookConfiguration {
     failure_policy: String,
     connection_info: Connection,
     match_conditions: Vec<Condition>,
+    conditions_review: Option<kuorum_schema::Value>,
 }
 
 #[derive(Default, Deserialize)]
@@ -340,6 +341,10 @@ fn parse_webhook(hook: &WebhookConfiguration, name: &str, field_path: &str) -> R
     if kubeconfig.as_ref().is_none_or(|path| !path.is_absolute()) {
         errors.push(format!("{field_path}.connectionInfo.kubeConfigFile: Required value: must be an absolute path"));
     }
+    if hook.conditions_review.is_some() {
+        let cause = "it needs the gate ConditionalAuthorization, which kuorum does not implement";
+        errors.push(format!("{field_path}.conditionsReview: Forbidden: {cause}"));
+    }
     if hook.match_conditions.len() > CONDITIONS_MAX {
         errors.push(format!("{field_path}.matchConditions: Too many: must have at most {CONDITIONS_MAX} items"));
     }
@@ -415,6 +420,7 @@ authorizers:
     subjectAccessReviewVersion: v1
     matchConditionSubjectAccessReviewVersion: v1
     failurePolicy: Deny
+    conditionsReview: null
     connectionInfo: {type: KubeConfigFile, kubeConfigFile: /hook}
     matchConditions:
     - expression: request.resourceAttributes.namespace == 'x'
@@ -538,6 +544,7 @@ authorizers:
         let version = "matchConditionSubjectAccessReviewVersion";
         for (text, field) in [
             (FILE.replace("name: node", "name: nodes"), "authorizers[1].name"),
+            (FILE.replace("Review: null", "Review: {version: v1alpha1}"), "ConditionalAuthorization"),
             (FILE.replace("authorizedTTL: 1m", "authorizedTTL: ''"), "authorizedTTL: Required value"),
             (without_conditions.replace(&format!("{version}: v1"), &format!("{version}: v9")), version),
         ] {
