@@ -2,6 +2,7 @@
 
 pub(crate) mod infer;
 mod literals;
+mod suggestions;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -327,6 +327,15 @@ pub fn overloads(function: &str, extensions: Extensions) -> &'static [Overload] 
     DECLARED.get(function).map_or(&[], Vec::as_slice)
 }
 
+/// Returns the names of all functions, some of them more than once.
+pub fn names(extensions: Extensions) -> impl Iterator<Item = &'static str> {
+    let names = FUNCTIONS
+        .iter()
+        .chain([&ESCAPE_KEY])
+        .flat_map(|(names, ..)| names.split_ascii_whitespace());
+    names.filter(move |name| !overloads(name, extensions).is_empty())
+}
+
 /// Returns whether a dotted name is a namespaced function.
 pub fn is_namespaced(function: &str, extensions: Extensions) -> bool {
     !overloads(function, extensions).is_empty() || (extensions == Extensions::Stored && RETIRED.contains(&function))

@@ -6,6 +6,8 @@ mod macros;
 mod tokens;
 mod tree;
 
+pub use macros::MACRO_NAMES;
+
 use crate::ast::Node;
 use crate::declarations::Extensions;
 use crate::dialect::Dialect;

@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
+use super::{ERRORS_MAX, suggestions};
 use crate::ast::{Call, Comprehension, Expr, Literal, Node, Select, operators};
 use crate::declarations::{self, Extensions, Overload};
 use crate::dialect::Dialect;
 use crate::libraries::Libraries;
+use crate::parse::MACRO_NAMES;
 use crate::schema::{Kind, field_by_cel_name};
 use crate::types::{AUTHORIZER, Ty, Unbound, Unifier, type_named};
 
@@ -25,6 +27,8 @@ pub struct Checker<'a> {
     libraries: Libraries,
     /// Variables, the innermost last.
     scope: Vec<(&'a str, Ty)>,
+    /// How many of them the environment declares.
+    globals: usize,
     unifier: Unifier,
     checked: CheckedTypes,
     errors: Vec<CheckError>,
@@ -49,6 +53,7 @@ impl<'a> Checker<'a> {
         Checker {
             extensions,
             libraries,
+            globals: variables.len(),
             scope: variables,
             unifier: Unifier::default(),
             checked,
@@ -83,12 +88,37 @@ impl<'a> Checker<'a> {
     }
 
     fn undeclared(&mut self, offset: usize, name: &str) -> Ty {
-        let container = if self.libraries.dialect < Dialect::V0_33 {
+        let detail = if self.libraries.dialect < Dialect::V0_33 {
             " (in container '')"
         } else {
-            ""
+            &self.hint(name).unwrap_or_default()
         };
-        self.report(offset, format!("undeclared reference to '{name}'{container}"))
+        self.report(offset, format!("undeclared reference to '{name}'{detail}"))
+    }
+
+    /// Only the errors that are shown get a hint.
+    fn hint(&self, name: &str) -> Option<String> {
+        if self.lenient || self.errors.len() >= ERRORS_MAX {
+            return None;
+        }
+
+        let variables = self.scope[..self.globals].iter().map(|(variable, _)| *variable);
+        let functions =
+            declarations::names(self.extensions).filter(|name| self.libraries.allows(name, self.extensions));
+        // The other types share their names with functions or macros.
+        let others = MACRO_NAMES.into_iter().chain(["list", "null_type", "optional_type"]);
+        suggestions::hint(name, variables.chain(functions.chain(others).map(|name| name as &str)))
+    }
+
+    /// Returns the name of a call such as `optional.off(…)`, if it is a misspelled function of a namespace.
+    fn misspelled_namespaced(&self, call: &Call) -> Option<String> {
+        let Expr::Ident(prefix) = &call.target.as_ref()?.expr else {
+            return None;
+        };
+        let is_declared = self.scope.iter().any(|(variable, _)| variable == prefix) || type_named(prefix).is_some();
+        let name = (!is_declared && self.libraries.dialect >= Dialect::V0_33)
+            .then(|| format!("{prefix}.{}", call.function))?;
+        self.hint(&name).map(|_| name)
     }
 
     fn mismatch(&mut self, offset: usize, expected: &Ty, actual: &Ty) -> Ty {
@@ -258,6 +288,9 @@ impl<'a> Checker<'a> {
         let mut arg_types = Vec::with_capacity(call.args.len() + 1);
         for arg in &call.args {
             arg_types.push(self.check_node(arg));
+        }
+        if let Some(name) = self.misspelled_namespaced(call) {
+            return self.undeclared(node.offset, &name);
         }
         if let Some(target) = &call.target {
             let target = self.check_node(target);

@@ -14,6 +14,19 @@ fn check_error(source: &str, expected: &[Type]) -> String {
 }
 
 #[test]
+fn misspelled_names_get_a_hint() {
+    for (source, message) in [
+        ("objct.spec.paused", "1:1: undeclared reference to 'objct' (did you mean 'object'?)\n"),
+        ("'a'.startWith('a')", "undeclared reference to 'startWith' (did you mean 'startsWith'?)\n"),
+        ("optional.off(1).hasValue()", "undeclared reference to 'optional.off' (did you mean 'optional.of'?)\n"),
+        ("[1].all(item, itme > 0)", "undeclared reference to 'itme'\n"),
+    ] {
+        let error = check_error(source, &[Type::Bool]);
+        assert!(error.contains(message), "{error}");
+    }
+}
+
+#[test]
 fn expressions_have_types() {
     for (source, message) in [
         ("true", ""),

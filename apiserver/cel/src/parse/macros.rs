@@ -13,6 +13,23 @@ const SORT_INPUT: &str = "@__sortBy_input__";
 type ExpandResult = Result<Node, SyntaxError>;
 type Expand = fn(&mut MacroBuilder<'_>, Node, Vec<Node>) -> ExpandResult;
 
+/// The macros of every environment.
+pub const MACRO_NAMES: [&str; 13] = [
+    "all",
+    "exists",
+    "exists_one",
+    "existsOne",
+    "filter",
+    "has",
+    "map",
+    "optFlatMap",
+    "optMap",
+    "sortBy",
+    "transformList",
+    "transformMap",
+    "transformMapEntry",
+];
+
 /// Returns the expander if this method call is a macro.
 pub fn receiver_macro(name: &str, target: &Node, args: usize, extensions: Extensions) -> Option<Expand> {
     Some(match (name, args) {
