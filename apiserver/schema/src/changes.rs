@@ -114,6 +114,8 @@ impl Change {
     /// Errors in an owner reference name its index. Empty fields of owner references, `managedFields` entries and
     /// conditions are reported as required.
     pub const REQUIRED_META_FIELDS: Self = Self(Release::new(37));
+    /// If an update does not fit the schema of a manager's version, the managers stay as they were, and are not dropped.
+    pub const MANAGERS_KEPT_ON_MISMATCH: Self = Self(Release::new(37));
     /// The table of CRDs shows their scope, versions and names.
     pub const CRD_COLUMNS: Self = Self(Release::new(37));
     /// A CRD gets a warning for a list of type `set` whose items are not scalars.
@@ -227,6 +229,8 @@ impl Change {
     pub const EMPTY_RUNTIME_SETTINGS: Self = Self(Release::new(38));
     /// An account that enforces its mountable secrets does so for every reference, also in projected and CSI volumes.
     pub const ALL_SECRETS_MOUNTABLE: Self = Self(Release::new(38));
+    /// An error about an access review's `nonResourceAttributes` shows them with the names that the client sent.
+    pub const VERSIONED_ACCESS_REVIEWS: Self = Self(Release::new(38));
     /// An ImageReview lists the images of init containers first.
     pub const INIT_IMAGES_REVIEWED_FIRST: Self = Self(Release::new(38));
     /// A node that is authorized for a token's audience gets it even if a claim or driver of the pod cannot be found.

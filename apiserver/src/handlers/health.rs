@@ -5,9 +5,11 @@ use std::fmt::Write;
 use http::StatusCode;
 use kuorum_apiserver_http::request::query::Query;
 use kuorum_apiserver_http::response::{HandlerResponse, Response, respond};
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_state::app::App;
 use kuorum_apiserver_state::app::health::{self, Check};
 use kuorum_apiserver_state::context::Request;
+use kuorum_apiserver_state::response::api_response::unknown_path;
 
 /// Runs all checks of an endpoint.
 pub async fn summary(request: Request) -> HandlerResponse {
@@ -17,17 +19,17 @@ pub async fn summary(request: Request) -> HandlerResponse {
 }
 
 /// Runs a single check of an endpoint.
-pub async fn check(request: Request) -> HandlerResponse {
+pub async fn check(request: Request) -> Result<HandlerResponse, ApiError> {
     let app = &request.app;
     let (endpoint, name) = request.info().path.trim_start_matches('/').split_once('/').unwrap_or_default();
-    HandlerResponse(match health::find(app, endpoint, name) {
-        None => respond::page_not_found(),
+    Ok(HandlerResponse(match health::find(app, endpoint, name) {
+        None => unknown_path(app.features())?,
         Some(check) if check.run(app, endpoint) => respond::text(StatusCode::OK, "ok".to_owned()),
         Some(check) => respond::text(
             StatusCode::INTERNAL_SERVER_ERROR,
             format!("internal server error: {} is not ready\n", check.name),
         ),
-    })
+    }))
 }
 
 fn run_all(app: &App, endpoint: &str, checks: Vec<&Check>, query: &Query<'_>) -> Response {

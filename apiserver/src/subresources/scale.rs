@@ -48,7 +48,8 @@ const SCALE_VIEW: SubresourceView = SubresourceView {
 };
 
 /// The error for a body of the wrong kind when scaling a custom resource.
-const KIND_NOT_REGISTERED: &str = "no kind is registered for the type v1.Scale in scheme \"k8s.io/apiextensions-apiserver/pkg/apiserver/customresource_handler.go:781\"";
+const KIND_NOT_REGISTERED: &str =
+    "no kind is registered for the type v1.Scale in scheme \"pkg/apiserver/customresource_handler.go:782\"";
 
 /// Reads, replaces or patches the Scale of an object.
 pub async fn handle(

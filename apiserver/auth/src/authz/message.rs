@@ -29,6 +29,8 @@ pub fn forbidden(attributes: &Attributes<'_>, reason: &str) -> String {
         write!(text, "path {}", quote(path))
     };
 
+    // A proxy may show the message in a page.
+    let mut text = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
     if !reason.is_empty() {
         text.push_str(": ");
         text.push_str(reason);
@@ -53,11 +55,11 @@ mod tests {
             r#"User "system:serviceaccount:default:read-only-user" cannot get resource "pods" in API group "" in the namespace "kube-system""#
         );
 
-        let user = User { name: "a\"\n".into(), ..User::default() };
+        let user = User { name: "<a\"\n".into(), ..User::default() };
         let scale = Attributes::for_resource(&user, "update", "apps", "deployments");
         assert_eq!(
             forbidden(&Attributes { subresource: "scale", ..scale }, "because"),
-            r#"User "a\"\n" cannot update resource "deployments/scale" in API group "apps" at the cluster scope: because"#
+            r#"User "&lt;a\"\n" cannot update resource "deployments/scale" in API group "apps" at the cluster scope: because"#
         );
         assert_eq!(
             forbidden(&Attributes::for_path(&User::anonymous(), "get", "/metrics"), ""),

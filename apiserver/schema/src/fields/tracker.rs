@@ -11,6 +11,7 @@ use super::managed::{ManagedFields, ManagedFieldsEntry, Operation, is_reset};
 use super::relation::Form;
 use super::set::FieldSet;
 use super::{apply, validate};
+use crate::changes::Change;
 use crate::codec;
 use crate::model::Schema;
 use crate::patch::strategic;
@@ -55,8 +56,8 @@ pub trait VersionConverter {
     /// Returns the converted object and its schema, or `None` if the kind does not have that version.
     fn convert(&self, object: &Value, api_version: &str) -> Option<(Value, Arc<Schema>)>;
 
-    /// Whether a custom resource's `/status` ignores its reset fields in the other versions too.
-    fn resets_fields_on_status(&self) -> bool {
+    /// Whether the served release has a change in the treatment of other versions.
+    fn has(&self, _: Change) -> bool {
         true
     }
 }
@@ -113,8 +114,11 @@ impl FieldTracker<'_> {
             return;
         }
 
-        let managed = self.record_changes(live, new, self.without_reset_fields(comparison), managed, manager);
-        set_managed_fields(new, managed.encode());
+        let managed = match self.record_changes(live, new, self.without_reset_fields(comparison), managed, manager) {
+            Some(managed) => managed.encode(),
+            None => (stored.is_set() && self.versions.has(Change::MANAGERS_KEPT_ON_MISMATCH)).then(|| stored.clone()),
+        };
+        set_managed_fields(new, managed);
     }
 
     /// Merges `config` into `live` (`None` if the object does not exist). Returns the merged object with its managed
@@ -165,7 +169,8 @@ impl FieldTracker<'_> {
         }
     }
 
-    /// Returns the managed fields after the change from `live` to `new`.
+    /// Returns the managed fields after the change from `live` to `new`, or `None` if they do not match the schema of a
+    /// manager's version.
     fn record_changes(
         &self,
         live: &Value,
@@ -173,7 +178,7 @@ impl FieldTracker<'_> {
         comparison: Comparison,
         mut managed: ManagedFields,
         manager: &str,
-    ) -> ManagedFields {
+    ) -> Option<ManagedFields> {
         // Existing managers lose the fields that were changed or removed.
         let mut others = VersionedComparisons::new(self, Form::Decoded, live, new, &comparison);
         managed.entries.retain_mut(|entry| {
@@ -186,8 +191,7 @@ impl FieldTracker<'_> {
         });
 
         if others.schema_mismatch {
-            // Upstream drops all managers if the object does not match the schema of any one manager's version.
-            return ManagedFields::default();
+            return None;
         }
 
         if !comparison.changed.is_empty() {
@@ -204,7 +208,7 @@ impl FieldTracker<'_> {
         }
 
         managed.cap_update_managers();
-        managed
+        Some(managed)
     }
 
     /// Assigns all fields of an untracked object to the `before-first-apply` manager.
@@ -212,6 +216,7 @@ impl FieldTracker<'_> {
         let empty = self.empty_object();
         let comparison = self.without_reset_fields(compare(self.schema, &empty, live));
         self.record_changes(&empty, live, comparison, ManagedFields::default(), BEFORE_FIRST_APPLY)
+            .unwrap_or_default()
     }
 
     /// Converts an object to `api_version`, and keeps its form. Upstream converts a built-in object through its Go
@@ -291,8 +296,8 @@ impl<'t> VersionedComparisons<'t> {
         let comparison = compare(&schema, &old, &new);
 
         // For a custom resource, upstream declares the reset fields of other versions only on `/status`.
-        let resets_nothing =
-            is_custom(&schema) && (self.tracker.subresource.is_empty() || !versions.resets_fields_on_status());
+        let resets_nothing = is_custom(&schema)
+            && (self.tracker.subresource.is_empty() || !versions.has(Change::STATUS_RESETS_ALL_VERSIONS));
         Some(if resets_nothing {
             comparison
         } else {

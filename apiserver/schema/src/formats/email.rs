@@ -29,7 +29,13 @@ fn addr_spec(text: &str) -> Option<&str> {
     };
     let domain = spaces(rest.strip_prefix('@')?);
     match domain.strip_prefix('[').and_then(|literal| literal.split_once(']')) {
-        Some((address, rest)) => address.parse::<IpAddr>().is_ok().then_some(rest),
+        // Go 1.27 requires the tag for IPv6, and earlier versions reject it. A stored value stays valid with both.
+        Some((address, rest)) => address
+            .strip_prefix("IPv6:")
+            .unwrap_or(address)
+            .parse::<IpAddr>()
+            .is_ok()
+            .then_some(rest),
         None => dot_atom(domain),
     }
 }

@@ -42,7 +42,7 @@ pub enum PropagationPolicy {
 /// Ignored unless the feature gate is on.
 pub const IGNORE_READ_ERRORS: Name = ApiDeleteOptions::IGNORE_STORE_READ_ERROR_WITH_CLUSTER_BREAKING_POTENTIAL;
 
-const SCHEME: &str = "k8s.io/apimachinery/pkg/apis/meta/internalversion/scheme/register.go:27";
+const SCHEME: &str = "pkg/apis/meta/internalversion/scheme/register.go:27";
 
 impl DeleteOptions {
     /// Returns the options as webhooks and policies receive them.

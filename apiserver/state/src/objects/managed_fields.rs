@@ -110,9 +110,8 @@ impl VersionConverter for RegistryVersions<'_> {
         Some((object, to.schema.clone()))
     }
 
-    /// Upstream: `getStatusResetFields`.
-    fn resets_fields_on_status(&self) -> bool {
-        self.registry.features().has(Change::STATUS_RESETS_ALL_VERSIONS)
+    fn has(&self, change: Change) -> bool {
+        self.registry.features().has(change)
     }
 }
 

@@ -34,6 +34,9 @@ fn validate_by_hand(kind: &str, review: &Value, features: Features, metadata: im
     let resource = spec.resource_attributes();
     let non_resource = spec.non_resource_attributes();
     let non_resource_error = |field: &str, detail: &str| {
+        if features.has(Change::VERSIONED_ACCESS_REVIEWS) {
+            return FieldError::invalid(field, non_resource, detail);
+        }
         let rendered = non_resource.present().map(|it| json!({"Path": it.path(), "Verb": it.verb()}));
         FieldError::invalid(field, &rendered.unwrap_or_default(), detail)
     };
