@@ -12,11 +12,12 @@ mod read_hooks;
 
 use std::collections::HashMap;
 
-use crate::untyped::{existing, remove, text};
+use crate::untyped::{existing, items_mut, remove, text};
 use bytes::Bytes;
 use kuorum_cache::value::{self, ValueError};
 use kuorum_kinds::registry::Registry;
 use kuorum_schema::Value;
+use kuorum_schema::fields::FieldSet;
 use kuorum_schema::{Schema, codec};
 
 use built_in::BuiltInResource;
@@ -131,6 +132,7 @@ impl Decoded {
     fn new(mut object: Value, schema: &Schema, source_version: String, dropped_fields: Vec<String>) -> Decoded {
         if let Some(metadata) = existing(&mut object, "metadata") {
             remove(metadata, "resourceVersion");
+            items_mut(metadata, "managedFields").iter_mut().for_each(canonicalize_field_set);
         }
 
         let mut json = Vec::with_capacity(4096);
@@ -141,6 +143,15 @@ impl Decoded {
             source_version,
             dropped_fields,
         }
+    }
+}
+
+/// A front-end compares the keys of stored field sets as text, and kube-apiserver's releases spell some differently.
+fn canonicalize_field_set(entry: &mut Value) {
+    if let Some(fields) = existing(entry, "fieldsV1")
+        && let Ok(set) = FieldSet::parse(fields)
+    {
+        *fields = set.into_value();
     }
 }
 

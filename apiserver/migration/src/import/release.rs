@@ -13,12 +13,13 @@ use kuorum_schema::features::Release;
 use crate::conversion::{Error, Output};
 
 /// For each release, a bootstrap role, and the group and resource that the role first names in that release. The
-/// first row holds for all earlier releases too. A release that adds no rule, such as 1.38, has no row.
-const NEW_RULES: [(Release, &str, &str, &str); 4] = [
+/// first row holds for all earlier releases too. A release that adds no rule has no row.
+const NEW_RULES: [(Release, &str, &str, &str); 5] = [
     (Release::OLDEST, "system:aggregate-to-view", "", "pods"),
     (Release::new(35), "system:aggregate-to-view", "events.k8s.io", "events"),
     (Release::new(36), "system:controller:resource-claim-controller", "resource.k8s.io", "resourceclaims/binding"),
     (Release::new(37), "system:controller:node-controller", "coordination.k8s.io", "leases"),
+    (Release::new(38), "system:node-proxier", "networking.k8s.io", "servicecidrs"),
 ];
 
 /// What the objects that were seen say about the release.
@@ -89,9 +90,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_kubeadm_tells_releases_with_the_same_roles_apart() {
+    fn the_lower_of_the_roles_and_kubeadm_counts() {
         for (confirmed, kubeadm, expected) in
-            [(4, None, 37), (4, Some(38), 38), (4, Some(36), 36), (3, Some(38), 36), (0, Some(38), 38)]
+            [(5, None, 38), (4, None, 37), (4, Some(38), 37), (4, Some(36), 36), (3, Some(38), 36), (0, Some(38), 38)]
         {
             let evidence = Evidence {
                 rules: std::array::from_fn(|at| at < confirmed),

@@ -31,6 +31,16 @@ fn core_object(kind: &str, spec: Value) -> Value {
 }
 
 #[test]
+fn the_keys_of_managed_fields_get_the_spelling_of_a_front_end() {
+    let owning = |key: &str| json!({"f:metadata": {"f:finalizers": {key: {}}}});
+    let metadata = json!({"name": "a", "managedFields": [{"manager": "m", "fieldsV1": owning(r#"v:"a<b""#)}]});
+    let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata});
+
+    let imported = served(&decode_json(&Decoder::new(), "", "secrets", &secret));
+    assert_eq!(imported["metadata"]["managedFields"][0]["fieldsV1"], owning(r#"v:"a\u003cb""#));
+}
+
+#[test]
 fn every_encoding_gives_the_same_value_with_its_metadata() {
     let metadata = json!({"name": "a", "namespace": "n", "uid": "u", "generation": 3, "resourceVersion": "1",
         "selfLink": "/old", "creationTimestamp": "2020-01-02T03:04:05Z", "deletionTimestamp": "2021-01-02T03:04:05Z",
