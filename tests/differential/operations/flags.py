@@ -26,6 +26,7 @@ VALUES = {
     "authorization-mode": ("Node", "RBAC"),
     "cors-allowed-origins": ("//first$", "//second$"),
     "disable-admission-plugins": ("Priority", "LimitRanger"),
+    "disable-pod-subresources": ("attach", "exec"),
     "disabled-metrics": ("first", "second"),
     "enable-admission-plugins": ("AlwaysPullImages", "NamespaceExists"),
     "feature-gates": ("ComponentStatusz=true", "ComponentFlagz=true"),
