@@ -121,11 +121,11 @@ docs: setup-build ## Regenerate docs/reference (flags, ctl, metrics)
 .PHONY: oracle
 oracle: setup-build setup-short-tests ## Replay the recorded responses; ONLY=kind-pods for a part, V=1 for every difference
 	$(if $(ONLY),KUORUM_ORACLE_ONLY=$(ONLY)) $(if $(V),KUORUM_ORACLE_VERBOSE=1) \
-	  deploy/scripts/test --test e2e oracle:: -- --nocapture
+	  deploy/scripts/test --test e2e oracle:: -- --include-ignored --nocapture
 
 .PHONY: oracle-update
 oracle-update: setup-build setup-short-tests ## Remove steps that now match from tests/oracle/differs.txt; adds none
-	KUORUM_ORACLE=update deploy/scripts/test --test e2e oracle:: -- --nocapture
+	KUORUM_ORACLE=update deploy/scripts/test --test e2e oracle:: -- --include-ignored --nocapture
 
 ifdef PEER_RELEASE
 REFERENCE = $(KUORUM_TOOLS)/peer-$(PEER_RELEASE)/kube-apiserver

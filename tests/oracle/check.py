@@ -18,6 +18,7 @@ LOADER = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 
 REASONS = {
     "texts": "descriptions in OpenAPI documents are in our own words",
+    "intended": "kuorum differs on purpose: a comment in the list says how",
     "recording": "tells of the recording machine: its port, its pace, what it may not reach",
     "random": "the real server's own answer varies: may differ or not",
     "defect": "ours to mend",
@@ -62,13 +63,21 @@ class Server(oracle.Server):
         return answer
 
 
-def replay(server, name, ignore, hopeless):
+def earlier_answers(directory, name):
+    """The answers by step in which an earlier release differs from the recorded one."""
+    with open(os.path.join(directory, name + ".json")) as f:
+        return {int(step): answer for step, answer in json.load(f).items()}
+
+
+def replay(server, name, ignore, hopeless, earlier):
     """One scenario: its recorded answers, its steps, and {step: [differences]}."""
     base = os.path.join(HERE, "scenarios", name)
     with open(base + ".yaml") as f:
         scenario = yaml.load(f, LOADER)
     with open(base + ".answers.json") as f:
         want = json.load(f)
+    for step, answer in earlier_answers(earlier, name).items() if earlier else ():
+        want[step - 1] = answer
     setup = scenario.get("setup") or []
     for i, step in enumerate(setup + scenario["steps"], 1 - len(setup)):
         if step.get("wait") and hopeless(name, i):
@@ -84,7 +93,7 @@ def replay(server, name, ignore, hopeless):
     return want, scenario["steps"], differ
 
 
-def replay_all(servers, extended, only, ignore, hopeless):
+def replay_all(servers, extended, only, ignore, hopeless, earlier):
     """Yields (name, recorded answers, steps, differences) by name. A server replays one scenario at a time."""
     plain, special = queue.SimpleQueue(), queue.SimpleQueue()
     special.put(extended)
@@ -95,13 +104,14 @@ def replay_all(servers, extended, only, ignore, hopeless):
         free = special if name.startswith(EXTENDED) else plain
         server = free.get()
         try:
-            return (name,) + replay(server, name, ignore, hopeless)
+            return (name,) + replay(server, name, ignore, hopeless, earlier)
         finally:
             free.put(server)
 
+    names = [name for name in scenarios(only) if not earlier or os.path.exists(os.path.join(earlier, name + ".json"))]
     # Most of the time is spent in watches that wait for their own end.
     with concurrent.futures.ThreadPoolExecutor(len(servers)) as pool:
-        yield from pool.map(one, scenarios(only))
+        yield from pool.map(one, names)
 
 
 def read_list(path):
@@ -134,9 +144,10 @@ def main():
     p.add_argument("--only", default="", type=lambda names: tuple(names.split(",")),
                    help="scenarios whose name begins with one of these, separated by commas")
     p.add_argument("--ignore", action="append", default=[], metavar="KEY", help="leave this key out wherever it stands")
-    p.add_argument("--list", default=os.path.join(HERE, "differs.txt"))
+    p.add_argument("--earlier", metavar="DIR", help="replay only the scenarios that this release answers differently")
     p.add_argument("-v", "--verbose", action="count", default=0, help="print what differs; twice: all of it")
     a = p.parse_args()
+    a.list = os.path.join(a.earlier or HERE, "differs.txt")
 
     listed = read_list(a.list) if a.mode != "propose" else {}
     families = collections.OrderedDict()
@@ -146,7 +157,8 @@ def main():
         return a.mode == "propose" or (name, step) in listed
 
     servers = [Server(url, a.token, a.pki) for url in a.server]
-    for name, want, steps, differ in replay_all(servers, Server(a.extended_server, a.token, a.pki), a.only, a.ignore, hopeless):
+    extended = Server(a.extended_server, a.token, a.pki)
+    for name, want, steps, differ in replay_all(servers, extended, a.only, a.ignore, hopeless, a.earlier):
         for step, found in differ.items() if a.verbose else ():
             print("%s step %d %s" % (name, step, want[step - 1]["do"]))
             for d in found[: None if a.verbose > 1 else 4]:

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Differential test: the answers of a real kube-apiserver 1.36.2 against another server's.
+"""Differential test: the answers of a real kube-apiserver 1.38.0 against another server's.
 
   oracle.py record --server URL --token T DIR    run the scenarios, write the answers beside them
   oracle.py replay --server URL --token T DIR    run them against another server, print what differs

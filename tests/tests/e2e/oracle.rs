@@ -1,4 +1,4 @@
-//! Replays the recorded responses of a real kube-apiserver 1.36.2. See `tests/oracle/README.md` and `check.py` there.
+//! Replays the recorded responses of real kube-apiservers. See `tests/oracle/README.md` and `check.py` there.
 //!
 //! `KUORUM_ORACLE` is `check` (the default), `update` or `propose`. `KUORUM_ORACLE_ONLY` selects scenarios by name
 //! prefix, and `KUORUM_ORACLE_VERBOSE` prints the differences.
@@ -9,9 +9,13 @@ use anyhow::Result;
 use kuorum_tests::dev::Dev;
 use kuorum_tests::{isolated, paths, script};
 
-/// The flags of the recorded server, as listed in README.md, and its release.
-const FLAGS: [&str; 9] = [
-    "--emulated-version=1.36",
+/// The release whose responses are recorded in full.
+const RECORDED: &str = "1.38";
+/// The release of which only the differences are recorded, and the streams.
+const EARLIER: &str = "1.36";
+
+/// The flags of the recorded server, as listed in README.md.
+const FLAGS: [&str; 8] = [
     "--authorization-mode=Node,RBAC",
     "--disable-admission-plugins=ServiceAccount",
     "--service-cluster-ip-range=10.0.0.0/16",
@@ -53,24 +57,35 @@ const TOKENS: &str = "admin-token,admin,admin,\"system:masters\"\n\
 
 #[test]
 fn responses_match_the_recordings() -> Result<()> {
-    let mode = std::env::var("KUORUM_ORACLE").unwrap_or_else(|_| "check".to_owned());
-    let only = std::env::var("KUORUM_ORACLE_ONLY").unwrap_or_default();
-    isolated::run(|| replay(&mode, &only))
+    isolated::run(|| replay(RECORDED))
 }
 
-/// Replays the scenarios whose names begin with `only` on fresh servers.
-fn replay(mode: &str, only: &str) -> Result<()> {
+#[test]
+#[ignore = "takes minutes; `make oracle` runs it"]
+fn responses_of_an_earlier_release_match_its_recordings() -> Result<()> {
+    isolated::run(|| replay(EARLIER))
+}
+
+/// Replays the scenarios on fresh servers that emulate `release`.
+fn replay(release: &str) -> Result<()> {
+    let mode = std::env::var("KUORUM_ORACLE").unwrap_or_else(|_| "check".to_owned());
+    let only = std::env::var("KUORUM_ORACLE_ONLY").unwrap_or_default();
     let dir = tempfile::tempdir()?;
     let pki = dir.path();
     script::run("certificates", script::python("oracle/oracle.py").arg("pki").arg(pki))?;
-    let extended = start(pki, &[&PROXY_FLAGS, &EXTENDED_FLAGS])?;
+    let extended = start(pki, release, &[&PROXY_FLAGS, &EXTENDED_FLAGS])?;
     let mut servers = (0..SERVERS)
-        .map(|_| start(pki, &[&PROXY_FLAGS, &["--controllers=-*"]]))
+        .map(|_| start(pki, release, &[&PROXY_FLAGS, &["--controllers=-*"]]))
         .collect::<Result<Vec<_>>>()?;
 
     let mut check = script::python("oracle/check.py");
     check.arg(mode).arg("--pki").arg(pki);
-    check.args(["--token", "admin-token", "--only", only]);
+    check.args(["--token", "admin-token", "--only", &only]);
+    if release != RECORDED {
+        check
+            .arg("--earlier")
+            .arg(paths::repository().join("tests/oracle").join(release));
+    }
     for server in &servers {
         check.args(["--server", server.endpoint()]);
     }
@@ -97,7 +112,7 @@ fn streams_match_the_recordings() -> Result<()> {
         };
         script::run("certificates", streams().arg("pki").arg(pki.path()))?;
 
-        let mut server = start(pki.path(), &[&KUBELET_FLAGS, &["--controllers=-*"]])?;
+        let mut server = start(pki.path(), EARLIER, &[&KUBELET_FLAGS, &["--controllers=-*"]])?;
         let mut replay = streams();
         replay.arg("replay").arg(paths::repository().join("tests/oracle/streams"));
         script::run("recorded streams", replay.args(["--server", server.endpoint(), "--pki"]).arg(pki.path()))?;
@@ -106,11 +121,12 @@ fn streams_match_the_recordings() -> Result<()> {
 }
 
 /// Starts a server with the recorded flags. `PKI` in a flag is replaced by `directory`.
-fn start(directory: &Path, extra_flags: &[&[&str]]) -> Result<Dev> {
+fn start(directory: &Path, release: &str, extra_flags: &[&[&str]]) -> Result<Dev> {
     std::fs::write(directory.join("tokens.csv"), TOKENS)?;
+    let emulation = format!("--emulated-version={release}");
     let flags = FLAGS
         .into_iter()
-        .chain(["--token-auth-file=PKI/tokens.csv"])
+        .chain([&emulation, "--token-auth-file=PKI/tokens.csv"])
         .chain(extra_flags.concat());
     Dev::start(
         &flags

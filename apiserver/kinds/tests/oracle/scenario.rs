@@ -1,5 +1,6 @@
 //! Loads the oracle's scenarios and compares values with recorded responses, in which variable parts are placeholders.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use kuorum_kinds::registry::Registry;
@@ -44,13 +45,18 @@ pub fn names(prefixes: &[&str]) -> Vec<String> {
     names
 }
 
-/// The steps of one scenario.
+/// The steps of one scenario, with the responses of 1.36. The end-to-end tests replay those of the latest release.
 pub fn read(name: &str) -> Vec<RecordedStep> {
     let yaml = std::fs::read(directory().join(format!("{name}.yaml"))).expect("scenario");
     let scenario = kuorum_schema::yaml::to_json(&yaml).expect("scenario is YAML").value;
     let responses =
         std::fs::read(directory().join(format!("{name}.answers.json"))).expect("the scenario has recorded responses");
-    let responses: Vec<Value> = serde_json::from_slice(&responses).expect("answers are JSON");
+    let mut responses: Vec<Value> = serde_json::from_slice(&responses).expect("answers are JSON");
+    if let Ok(earlier) = std::fs::read(directory().join(format!("../1.36/{name}.json"))) {
+        let earlier: BTreeMap<usize, Value> = serde_json::from_slice(&earlier).expect("answers by step");
+        earlier.into_iter().for_each(|(step, response)| responses[step - 1] = response);
+    }
+
     let steps = scenario["steps"].as_array().expect("steps");
     steps
         .iter()

@@ -201,7 +201,8 @@ fn v3_of_a_custom_resource_matches_upstream() {
     let responses: Value =
         serde_json::from_str(&std::fs::read_to_string(format!("{scenario}.answers.json")).unwrap()).unwrap();
     let mut expected = responses[3]["body"].clone();
-    let actual = Builder::new(&[docs], Features::default()).v3("apis/o-crd-openapi.io/v1", Encoding::Json);
+    let actual =
+        Builder::new(&[docs], Features::defaults(Release::new(38))).v3("apis/o-crd-openapi.io/v1", Encoding::Json);
     let mut actual: Value = serde_json::from_slice(&actual).unwrap();
     remove_descriptions(&mut expected);
     remove_descriptions(&mut actual);

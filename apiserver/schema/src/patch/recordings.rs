@@ -185,7 +185,9 @@ fn check(name: &str, step: &Value, response: &Value, before: Option<&Value>, res
             };
             let same_message = expected == 422 || error.to_string() == message
                 // The recordings do not preserve the exact object for every message.
-                || message.contains("list element types");
+                || message.contains("list element types")
+                // The front-end checks the syntax before it decodes the patch.
+                || message == "invalid JSON patch";
             (status != expected || !same_message)
                 .then(|| format!("got {expected} {error}, upstream returned {status} {message}"))
         }

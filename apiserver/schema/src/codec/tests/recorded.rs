@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use super::encoded;
 use crate::codec::{decode_json, decode_value, pretty, type_meta};
+use crate::features::Release;
 use crate::model::Schema;
 use crate::{Value, catalog, json};
 
@@ -67,7 +68,7 @@ fn round_trip(object: &Value, partial: &mut usize) -> Result<(), String> {
         return Ok(());
     };
     let (group, version) = version.split_once('/').unwrap_or(("", version));
-    let Some(schema) = catalog().kind(group, version, name) else {
+    let Some(schema) = catalog().kind_in(Release::new(38), group, version, name) else {
         return Ok(()); // A custom resource.
     };
 
