@@ -12,7 +12,7 @@ WEEKLY = ROOT / "deploy/scripts/weekly"
 WORKFLOWS = ROOT / ".github/workflows"
 
 # These targets test nothing, or only a part of what another one tests.
-OTHER_TARGETS = {"help", "run", "install", "dist", "bench", "kubernetes", "fix", "docs", "oracle", "oracle-update"}
+OTHER_TARGETS = {"help", "run", "install", "dist", "bench", "kubernetes", "fix", "docs", "oracle-update"}
 # `make figures` runs these.
 OTHER_SCRIPTS = {"build-tools", "figures"}
 
