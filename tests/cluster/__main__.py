@@ -23,23 +23,32 @@ STEPS = {
     "chart": clients.chart,
     "move-back": control_plane.move_back,
 }
+# This step needs the programs of a second release, so it runs only if it is named.
+UPGRADE = "upgrade"
 STEPS_THAT_END_ON_ETCD = ("init", "move-back")
 
 
 def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="make cluster-test ARGS=", description=__doc__)
     parser.add_argument(
-        "--steps", nargs="+", choices=STEPS, default=list(STEPS), help="without init, they use the kept cluster"
+        "--steps",
+        nargs="+",
+        choices=[*STEPS, UPGRADE],
+        default=list(STEPS),
+        help="without init, they use the kept cluster",
     )
     parser.add_argument("--keep", action="store_true", help="leave the cluster running, also after a failure")
     parser.add_argument("--remove", action="store_true", help="only remove a kept cluster")
     parser.add_argument("--programs", type=Path, metavar="DIR", help="programs that replace the packaged ones")
+    parser.add_argument("--upgrade-to", type=Path, metavar="DIR", help="the programs that the step upgrade installs")
 
     options = parser.parse_args()
     if "init" in options.steps[1:]:
         parser.error("init must be the first step")
     if options.programs and not (options.programs.is_dir() and "init" in options.steps):
         parser.error("--programs needs a directory, and the step init")
+    if (UPGRADE in options.steps) != bool(options.upgrade_to and options.upgrade_to.is_dir()):
+        parser.error("the step upgrade and --upgrade-to with a directory need each other")
     return options
 
 
@@ -57,9 +66,10 @@ def run_steps(options: argparse.Namespace) -> None:
         with timed("images"):
             images.build(options.programs)
 
+    steps = STEPS | {UPGRADE: lambda: control_plane.upgrade(options.upgrade_to)}
     for name in options.steps:
         with timed(name), nullcontext() if name == "init" else workload.unharmed():
-            STEPS[name]()
+            steps[name]()
             if name not in STEPS_THAT_END_ON_ETCD:
                 control_plane.expect_no_problem()
 

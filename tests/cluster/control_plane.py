@@ -3,10 +3,12 @@
 import base64
 import json
 import os
+import re
 import textwrap
 from collections.abc import Sequence
+from pathlib import Path
 
-from . import machines, manual, workload
+from . import images, machines, manual, workload
 from .machines import NODES, Node
 from .shell import eventually, expect, render, run
 
@@ -73,6 +75,29 @@ def join() -> None:
     _expect_servers(NODES, kuorum=True)
     status = _ctl("status --cluster")
     expect(all(node.address in status for node in NODES), f"the store lacks a member:\n{status}")
+
+
+def upgrade(programs: Path) -> None:
+    """Upgrades every node to the release of `programs`, whose scheduler and kubelets must then run a Pod."""
+    images.build_upgrade(programs)
+    nodes = [node for node in NODES if node.name in run("kubectl get nodes --output name")]
+    for node in nodes:
+        node.install_next_release()
+        version = node.kubernetes_version()
+        command = manual.command("Upgrades", "kubeadm upgrade " + ("apply" if node == FIRST else "node"))
+        command = re.sub(r"v1[.\d]+", f"{version} --yes", command)
+        # The check CreateJob runs `pause -v`, which that image's stand-in lacks.
+        node.run(f"{command} {IN_A_CONTAINER},CreateJob")
+        # The node's init system starts the new kubelet.
+        node.run('kill "$(pidof kubelet)"')
+        eventually(run, f"kubectl wait node/{node.name} --for jsonpath=.status.nodeInfo.kubeletVersion={version}")
+
+    _expect_servers(nodes, kuorum=True)
+    served = json.loads(run("kubectl get --raw /version"))
+    expect(served["minor"] == version.split(".")[1], f"the cluster serves {served} after the upgrade to {version}")
+    run(f"kubectl create job scheduled --image {images.NODE} -- true")
+    eventually(run, "kubectl wait job/scheduled --for condition=Complete")
+    run("kubectl delete job/scheduled --cascade=foreground")
 
 
 def kill_node() -> None:

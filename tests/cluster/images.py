@@ -8,6 +8,8 @@ from shlex import quote
 from .shell import HERE, TOOLS, expect, run
 
 NODE = "localhost/kuorum-test-node:cluster"
+# The same with the programs of the next release.
+UPGRADED_NODE = "localhost/kuorum-test-node:upgraded"
 # The programs of the nodes and their pods, by the directory into which deploy/scripts/setup puts them.
 PROGRAMS = {
     "kubernetes/bin": "kubeadm kubelet kube-apiserver kube-controller-manager kube-scheduler kube-proxy",
@@ -25,7 +27,7 @@ def build(replacements: Path | None) -> None:
     run(f"KUORUM_IMAGE={chart_image} deploy/docker/build --kubeadm")
     run('DPKG_DEB_COMPRESSOR_TYPE=none deploy/package/build "$KUORUM_BIN" "$OUT/artifacts"')
 
-    _build_node(replacements)
+    _build_node(NODE, replacements)
     for program, entrypoint in ENTRYPOINTS.items():
         run(f"DOCKER_BUILDKIT=0 docker build --tag {stand_in(program)} -", f"FROM {NODE}\nENTRYPOINT {entrypoint}")
 
@@ -33,12 +35,19 @@ def build(replacements: Path | None) -> None:
     run(f'docker save --output "$OUT/artifacts/images.tar" {names}')
 
 
-def stand_in(program: str) -> str:
+def build_upgrade(replacements: Path) -> None:
+    _build_node(UPGRADED_NODE, replacements)
+    run(f'docker save --output "$OUT/artifacts/upgrade.tar" {UPGRADED_NODE}')
+    for program in "kubeadm", "kubelet":
+        run(f'install {quote(str(replacements / program))} "$OUT/artifacts"')
+
+
+def stand_in(program: str, node_image: str = NODE) -> str:
     """The image that replaces a program's official one. It gets that name only on the nodes, not in Docker."""
-    return f"{NODE}-{program}" if program in ENTRYPOINTS else NODE
+    return f"{NODE}-{program}" if program in ENTRYPOINTS else node_image
 
 
-def _build_node(replacements: Path | None) -> None:
+def _build_node(tag: str, replacements: Path | None) -> None:
     with tempfile.TemporaryDirectory() as context:
         programs = Path(context, "bin")
         programs.mkdir()
@@ -52,4 +61,4 @@ def _build_node(replacements: Path | None) -> None:
 
         shutil.copy(HERE / "node/boot", programs)
         shutil.copy(HERE / "node/Dockerfile", context)
-        run(f"DOCKER_BUILDKIT=0 docker build --tag {NODE} {quote(context)}")
+        run(f"DOCKER_BUILDKIT=0 docker build --tag {tag} {quote(context)}")

@@ -54,17 +54,29 @@ class Node:
             f"{images.NODE} boot default={GATEWAY} {routes}"
         )
 
-        official = self.run(f"kubeadm config images list --kubernetes-version {self.kubernetes_version()}").split()
-        by_program = {image.split("/")[-1].split(":")[0]: image for image in official}
+        pause_image = self._official_images()["pause"]
         self.write("/etc/cni/net.d/pods.conflist", render("node/network.conflist", pod_subnet=self.pod_subnet))
-        self.write("/etc/containerd/config.toml", render("node/containerd.toml", pause_image=by_program["pause"]))
+        self.write("/etc/containerd/config.toml", render("node/containerd.toml", pause_image=pause_image))
         eventually(self.run, "ctr version")
 
-        self.run("ctr -n k8s.io images import --local /artifacts/images.tar")
-        for program, image in by_program.items():
-            self.run(f"ctr -n k8s.io images tag {images.stand_in(program)} {image}")
-        etcd_repository = by_program["etcd"].split(":")[0]
+        self._load_images("images.tar", images.NODE)
+
+    def install_next_release(self) -> None:
+        """Replaces kubeadm and the kubelet's file, and loads the images that the new kubeadm names."""
+        self.run("install /artifacts/kubeadm /artifacts/kubelet /usr/local/bin")
+        self._load_images("upgrade.tar", images.UPGRADED_NODE)
+
+    def _load_images(self, archive: str, node_image: str) -> None:
+        self.run(f"ctr -n k8s.io images import --local /artifacts/{archive}")
+        official = self._official_images()
+        for program, image in official.items():
+            self.run(f"ctr -n k8s.io images tag --force {images.stand_in(program, node_image)} {image}")
+        etcd_repository = official["etcd"].split(":")[0]
         self.run(f"ctr -n k8s.io images tag --force {images.NODE} {etcd_repository}:{self.etcd_version()}")
+
+    def _official_images(self) -> dict[str, str]:
+        names = self.run(f"kubeadm config images list --kubernetes-version {self.kubernetes_version()}").split()
+        return {image.split("/")[-1].split(":")[0]: image for image in names}
 
 
 NODES = [Node(f"cp-{number}", f"10.213.0.{10 + number}", f"10.213.{128 + number}.0/24") for number in (1, 2, 3)]

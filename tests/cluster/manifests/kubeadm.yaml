@@ -22,8 +22,9 @@ scheduler:
 ---
 apiVersion: kubelet.config.k8s.io/v1beta1
 kind: KubeletConfiguration
-# The nodes have no systemd, and their swap, disk and resolver are the machine's.
+# The nodes have no systemd, and their cgroups, swap, disk and resolver are the machine's.
 cgroupDriver: cgroupfs
+failCgroupV1: false
 failSwapOn: false
 evictionHard: {nodefs.available: 0%, imagefs.available: 0%}
 imageGCHighThresholdPercent: 100
@@ -33,5 +34,7 @@ syncFrequency: 20s
 ---
 apiVersion: kubeproxy.config.k8s.io/v1alpha1
 kind: KubeProxyConfiguration
+# The nodes have no nft.
+mode: iptables
 # A container cannot resize the table.
 conntrack: {maxPerCore: 0}
