@@ -14,7 +14,7 @@ pub use host::{Host, HostPattern, is_loopback_host};
 pub use list::{List, list_items, parse_name};
 pub use percent::{percent_decode, percent_encode};
 pub use proxy::{NoProxy, ProxyVariables};
-pub use quote::{quote, quote_list};
+pub use quote::{escape_html, quote, quote_list};
 pub use url::{Scheme, ServerUrl};
 
 /// Parses a boolean. Upstream: `strconv.ParseBool`.

@@ -1,4 +1,4 @@
-//! Strings as Go's `%q` prints them, for messages that must match upstream's.
+//! Strings as Go's `%q` prints them and as kube-apiserver escapes them, for messages that must match upstream's.
 
 use std::fmt::Write;
 use std::sync::LazyLock;
@@ -37,6 +37,11 @@ pub fn quote(text: &str) -> String {
 pub fn quote_list(texts: &[String]) -> String {
     let quoted: Vec<String> = texts.iter().map(|text| quote(text)).collect();
     format!("[{}]", quoted.join(" "))
+}
+
+/// Escapes a message that a browser or a proxy may show as a page. Quotes stay. Upstream: `responsewriters.sanitizer`.
+pub fn escape_html(text: &str) -> String {
+    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
 }
 
 /// Go prints letters, marks, numbers, punctuation and symbols. What Rust's `Debug` prints changes between its releases.

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use kuorum_go_syntax::quote;
+use kuorum_go_syntax::{escape_html, quote};
 use kuorum_schema::request::Attributes;
 
 /// Returns the text that follows `… is forbidden: `. Upstream: `forbiddenMessage`.
@@ -29,8 +29,7 @@ pub fn forbidden(attributes: &Attributes<'_>, reason: &str) -> String {
         write!(text, "path {}", quote(path))
     };
 
-    // A proxy may show the message in a page.
-    let mut text = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
+    let mut text = escape_html(&text);
     if !reason.is_empty() {
         text.push_str(": ");
         text.push_str(reason);

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::header::{CONTENT_TYPE, ETAG, IF_NONE_MATCH, RETRY_AFTER, VARY};
 use http::{HeaderMap, HeaderValue, StatusCode};
+use kuorum_go_syntax::escape_html;
 use kuorum_schema::cbor;
 
 use crate::body::Body;
@@ -112,9 +113,7 @@ pub fn incomplete_watch_path(uri: &http::Uri) -> Response {
     let text = format!(
         "Internal Server Error: {path:?}: failed to create RequestInfo: unable to determine kind and namespace from url, {path}\n"
     );
-    // Escape HTML, since a browser may render the text.
-    let text = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
-    self::text(StatusCode::INTERNAL_SERVER_ERROR, text)
+    self::text(StatusCode::INTERNAL_SERVER_ERROR, escape_html(&text))
 }
 
 /// The response when an extension API server is unreachable.
