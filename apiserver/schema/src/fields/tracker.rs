@@ -99,26 +99,25 @@ impl FieldTracker<'_> {
             // The object is untracked. Tracking starts with its first apply.
             return;
         }
-        if is_custom(self.schema) && !validate::conforms(self.schema, new) {
-            // Validation will reject the object, so the managed fields stay unchanged.
-            set_managed_fields(new, (!stored.is_null()).then(|| stored.clone()));
-            return;
-        }
 
         let empty = self.empty_object();
         let live = live.unwrap_or(&empty);
-        let (comparison, comparable) = compare_checking_keys(self.schema, Form::Decoded, live, new);
-        if !comparable {
-            // Items without a key cannot be compared, so the managed fields stay unchanged.
-            set_managed_fields(new, (!stored.is_null()).then(|| stored.clone()));
-            return;
-        }
-
-        let managed = match self.record_changes(live, new, self.without_reset_fields(comparison), managed, manager) {
-            Some(managed) => managed.encode(),
-            None => (stored.is_set() && self.versions.has(Change::MANAGERS_KEPT_ON_MISMATCH)).then(|| stored.clone()),
+        let changes = self.changes(live, new);
+        let managed = match changes.map(|changes| self.record_changes(live, new, changes, managed, manager)) {
+            Some(Some(managed)) => managed.encode(),
+            Some(None) if !self.versions.has(Change::MANAGERS_KEPT_ON_MISMATCH) => None,
+            _ => stored.is_set().then(|| stored.clone()),
         };
         set_managed_fields(new, managed);
+    }
+
+    /// Returns `None` if validation will reject `new`, or if items without a key cannot be compared.
+    fn changes(&self, live: &Value, new: &Value) -> Option<Comparison> {
+        if is_custom(self.schema) && !validate::conforms(self.schema, new) {
+            return None;
+        }
+        let (comparison, comparable) = compare_checking_keys(self.schema, Form::Decoded, live, new);
+        comparable.then(|| self.without_reset_fields(comparison))
     }
 
     /// Merges `config` into `live` (`None` if the object does not exist). Returns the merged object with its managed
