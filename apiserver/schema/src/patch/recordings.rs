@@ -63,13 +63,11 @@ fn replay(file: &Path, results: &mut Results) {
     let scenario = crate::yaml::to_json(text.as_bytes())
         .unwrap_or_else(|error| panic!("{}: {error}", file.display()))
         .value;
-    let responses = std::fs::read_to_string(file.with_extension("answers.json")).unwrap();
-    let responses: Value =
-        serde_json::from_str(&responses.replace("<time>", TIME).replace("<ip>", "10.0.0.1")).unwrap();
+    let responses = responses_of_1_36(file);
 
     // The stored object at each path, as far as the responses reveal it.
     let mut objects: HashMap<String, Value> = HashMap::new();
-    for (step, response) in scenario["steps"].as_array().unwrap().iter().zip(responses.as_array().unwrap()) {
+    for (step, response) in scenario["steps"].as_array().unwrap().iter().zip(&responses) {
         let Some((method, url)) = step["do"].as_str().and_then(|line| line.split_once(' ')) else {
             continue;
         };
@@ -97,6 +95,21 @@ fn replay(file: &Path, results: &mut Results) {
                 .retain(|stored_path, _| !path.starts_with(stored_path.as_str()) && !stored_path.starts_with(path)),
         }
     }
+}
+
+/// Later releases reject bad syntax before the patch is decoded, so their responses lack the decoder's messages.
+fn responses_of_1_36(scenario: &Path) -> Vec<Value> {
+    let read =
+        |file| std::fs::read_to_string(file).map(|text| text.replace("<time>", TIME).replace("<ip>", "10.0.0.1"));
+    let latest = read(scenario.with_extension("answers.json")).unwrap();
+    let mut responses: Vec<Value> = serde_json::from_str(&latest).unwrap();
+
+    let overlay = scenario.with_file_name("../1.36").join(scenario.file_name().unwrap());
+    if let Ok(earlier) = read(overlay.with_extension("json")) {
+        let earlier: HashMap<usize, Value> = serde_json::from_str(&earlier).unwrap();
+        earlier.into_iter().for_each(|(step, response)| responses[step - 1] = response);
+    }
+    responses
 }
 
 /// Quotes lone `y` and `n`, which the library that wrote the scenarios treats as strings and go-yaml does not.
@@ -185,9 +198,7 @@ fn check(name: &str, step: &Value, response: &Value, before: Option<&Value>, res
             };
             let same_message = expected == 422 || error.to_string() == message
                 // The recordings do not preserve the exact object for every message.
-                || message.contains("list element types")
-                // The front-end checks the syntax before it decodes the patch.
-                || message == "invalid JSON patch";
+                || message.contains("list element types");
             (status != expected || !same_message)
                 .then(|| format!("got {expected} {error}, upstream returned {status} {message}"))
         }
