@@ -47,6 +47,8 @@ impl Change {
     pub const STATUS_RESETS_ALL_VERSIONS: Self = Self(Release::new(35));
     /// An eviction that a disruption budget forbids quotes the budget's condition.
     pub const DETAILED_BUDGET_CAUSE: Self = Self(Release::new(35));
+    /// OpenAPI lists the values of a rule's scope and a reinvocation policy, and drops the list type of three fields.
+    pub const OPENAPI_MARKERS: Self = Self(Release::new(35));
     /// An init container that is not a sidecar may not have the resize policy `RestartContainer`.
     pub const INIT_CONTAINER_RESIZE_POLICY: Self = Self(Release::new(36));
     /// The table of IngressClasses marks the default one.

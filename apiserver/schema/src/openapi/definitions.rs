@@ -163,7 +163,9 @@ impl<'d> Definitions<'d> {
             keywords.insert("default", default);
         }
 
-        extensions::add_list_type(definition, field.name(), &mut keywords);
+        if extensions::is_marked_atomic_list(definition, field.name(), self.features) {
+            keywords.insert("x-kubernetes-list-type", "atomic".into());
+        }
         let strategy = field.patch_strategy().as_str();
         if !strategy.is_empty() {
             keywords.insert("x-kubernetes-patch-strategy", strategy.into());
@@ -229,7 +231,10 @@ impl<'d> Definitions<'d> {
         }
 
         let values: Value = schema.enum_values(self.features.release()).map(Value::from).collect();
-        if values.is_set() && self.features.enabled(Gate::OpenAPIEnums) {
+        if values.is_set()
+            && self.features.enabled(Gate::OpenAPIEnums)
+            && !extensions::hides_enum(schema, self.features)
+        {
             out.insert("enum", values);
         }
         out

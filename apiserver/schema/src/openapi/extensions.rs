@@ -2,8 +2,9 @@
 //! them.
 
 use super::operations::capitalize;
-use crate::features::Release;
-use crate::model::Object;
+use crate::changes::Change;
+use crate::features::{Features, Release};
+use crate::model::{Object, Schema};
 use crate::{Map as JsonMap, Value, json};
 
 /// The structs that are unions, each with its discriminator. All other fields are the members.
@@ -56,9 +57,18 @@ pub(super) fn is_marked_granular(object: &Object) -> bool {
     object.name() == "io.k8s.api.lifecycle.v1alpha1.ResponderStatus"
 }
 
-/// Adds the list type of a field of bytes, which the catalog does not treat as a list.
-pub(super) fn add_list_type(definition: &str, field: &str, keywords: &mut JsonMap) {
-    if definition.ends_with(".APIServiceSpec") && field == "caBundle" {
-        keywords.insert("x-kubernetes-list-type", "atomic".into());
+/// Whether a field that is no list in the catalog declares that it is an atomic one.
+pub(super) fn is_marked_atomic_list(definition: &str, field: &str, features: Features) -> bool {
+    match (definition.rsplit('.').next().unwrap_or_default(), field) {
+        ("APIServiceSpec", "caBundle") => true,
+        ("CertificateSigningRequestSpec", "request")
+        | ("CertificateSigningRequestStatus", "certificate")
+        | ("Status", "details") => !features.has(Change::OPENAPI_MARKERS),
+        _ => false,
     }
+}
+
+/// Whether upstream's generator overlooked that a type is an enum, because other packages have aliases of it.
+pub(super) fn hides_enum(schema: &Schema, features: Features) -> bool {
+    !features.has(Change::OPENAPI_MARKERS) && matches!(schema.go_type(), "v1.ScopeType" | "v1.ReinvocationPolicyType")
 }

@@ -487,6 +487,20 @@ fn definitions_follow_the_release() {
 }
 
 #[test]
+fn markers_follow_the_release() {
+    let (group, kind) = ("admissionregistration.k8s.io", "MutatingWebhookConfiguration");
+    let resources = [resource(group, "v1", kind, "mutatingwebhookconfigurations", false)];
+    let markers = [34, 35].map(|minor| {
+        let document = Builder::new(&resources, Features::defaults(Release::new(minor))).v2(Encoding::Json);
+        let definitions = &serde_json::from_slice::<Value>(&document).unwrap()["definitions"];
+        let scope = &definitions["io.k8s.api.admissionregistration.v1.RuleWithOperations"]["properties"]["scope"];
+        let details = &definitions["io.k8s.apimachinery.pkg.apis.meta.v1.Status"]["properties"]["details"];
+        (scope["enum"].is_set(), details["x-kubernetes-list-type"].is_set())
+    });
+    assert_eq!(markers, [(false, true), (true, false)]);
+}
+
+#[test]
 fn enum_values_of_built_in_types_follow_their_gate() {
     for enabled in [true, false] {
         let features = Features::default().with(Gate::OpenAPIEnums, enabled);
