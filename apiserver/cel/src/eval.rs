@@ -337,7 +337,7 @@ impl<'a, 'e> Evaluator<'a, 'e> {
             (names::IN, _, [item, list]) if self.plan.constant[list.id] => {
                 let item = self.eval(item)?;
                 let list = self.eval(list)?;
-                return operators::binary(names::IN, &item, &list, self.budget);
+                return operators::binary(names::IN, &item, &list, self.budget, self.dialect);
             }
             _ => {}
         }
@@ -362,7 +362,9 @@ impl<'a, 'e> Evaluator<'a, 'e> {
         self.spend(before)?;
 
         let result = match (target, args) {
-            (None, [a, b]) if function.starts_with(['_', '@']) => operators::binary(function, a, b, self.budget),
+            (None, [a, b]) if function.starts_with(['_', '@']) => {
+                operators::binary(function, a, b, self.budget, self.dialect)
+            }
             (None, [a]) if function == names::NOT => {
                 a.as_bool().map(|a| Value::Bool(!a)).ok_or_else(Error::no_overload)
             }

@@ -8,20 +8,24 @@ use kuorum_schema::time::Timestamp;
 use super::EvalResult;
 use crate::ast::operators;
 use crate::budget::Budget;
+use crate::dialect::Dialect;
 use crate::error::Error;
 use crate::functions;
 use crate::value::{TIMESTAMP_RANGE, Value};
 
-pub(super) fn binary<'a>(operator: &str, a: &Value<'a>, b: &Value<'a>, budget: &Budget) -> EvalResult<'a> {
+pub(super) fn binary<'a>(
+    operator: &str,
+    a: &Value<'a>,
+    b: &Value<'a>,
+    budget: &Budget,
+    dialect: Dialect,
+) -> EvalResult<'a> {
+    let is_nan = |value: &Value<'_>| matches!(value, Value::Double(number) if number.is_nan());
     let ordered = |test: fn(Ordering) -> bool| match a.compare(b) {
         Some(order) => Ok(Value::Bool(test(order))),
-        None if [a, b]
-            .iter()
-            .any(|value| matches!(value, Value::Double(number) if number.is_nan())) =>
-        {
-            Err(Error::new("NaN values cannot be ordered"))
-        }
-        None => Err(Error::no_overload()),
+        None if !is_nan(a) && !is_nan(b) => Err(Error::no_overload()),
+        None if dialect >= Dialect::V0_33 => Ok(Value::Bool(false)),
+        None => Err(Error::new("NaN values cannot be ordered")),
     };
 
     match operator {

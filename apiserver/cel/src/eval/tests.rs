@@ -126,7 +126,7 @@ impl<'a> ReferenceEvaluator<'a> {
                 self.map(map.entries().chain([(key.clone(), value.clone())]))
             }
             (names::INSERT, [Value::Map(map), Value::Map(more)]) => self.map(map.entries().chain(more.entries())),
-            (_, [a, b]) if call.target.is_none() => operators::binary(function, a, b, &self.budget),
+            (_, [a, b]) if call.target.is_none() => operators::binary(function, a, b, &self.budget, Dialect::V0_26),
             _ => {
                 let (target, arguments) = values.split_at(usize::from(call.target.is_some()));
                 let patterns = &self.patterns;

@@ -1,4 +1,4 @@
-//! What differs between the cel-go of Kubernetes 1.36 and that of 1.37.
+//! What differs between the versions of cel-go in Kubernetes 1.36, 1.37 and 1.38.
 
 use std::sync::Arc;
 
@@ -31,6 +31,16 @@ fn evaluate(source: &str, features: Features) -> (String, u64) {
 
 fn estimate(source: &str, features: Features) -> Result<u64, String> {
     Rule::check(source, &schema(), false, Libraries::for_stored_expressions(features)).map(|rule| rule.cost)
+}
+
+#[test]
+fn from_1_38_nothing_is_less_or_greater_than_nan() {
+    for operator in ["<", "<=", ">", ">="] {
+        for source in [format!("0.0 / 0.0 {operator} 1.0"), format!("1 {operator} double('NaN')")] {
+            let results = [37, 38].map(|minor| evaluate(&source, Features::defaults(Release::new(minor))).0);
+            assert_eq!(results, ["NaN values cannot be ordered", "false"], "{source}");
+        }
+    }
 }
 
 #[test]
