@@ -1,5 +1,6 @@
 //! The endpoints `/healthz`, `/livez` and `/readyz`.
 
+use std::cell::LazyCell;
 use std::fmt::Write;
 
 use http::StatusCode;
@@ -7,7 +8,7 @@ use kuorum_apiserver_http::request::query::Query;
 use kuorum_apiserver_http::response::{HandlerResponse, Response, respond};
 use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_state::app::App;
-use kuorum_apiserver_state::app::health::{self, Check};
+use kuorum_apiserver_state::app::health;
 use kuorum_apiserver_state::context::Request;
 use kuorum_apiserver_state::response::api_response::unknown_path;
 
@@ -15,7 +16,7 @@ use kuorum_apiserver_state::response::api_response::unknown_path;
 pub async fn summary(request: Request) -> HandlerResponse {
     let app = &request.app;
     let endpoint = request.info().path.trim_start_matches('/');
-    HandlerResponse(run_all(app, endpoint, health::checks_of(app, endpoint), request.query()))
+    HandlerResponse(run_all(app, endpoint, request.query()))
 }
 
 /// Runs a single check of an endpoint.
@@ -25,25 +26,27 @@ pub async fn check(request: Request) -> Result<HandlerResponse, ApiError> {
     Ok(HandlerResponse(match health::find(app, endpoint, name) {
         None => unknown_path(app.features())?,
         Some(check) if check.run(app, endpoint) => respond::text(StatusCode::OK, "ok".to_owned()),
-        Some(check) => respond::text(
-            StatusCode::INTERNAL_SERVER_ERROR,
-            format!("internal server error: {} is not ready\n", check.name),
-        ),
+        Some(_) => {
+            respond::text(StatusCode::INTERNAL_SERVER_ERROR, format!("internal server error: {name} is not ready\n"))
+        }
     }))
 }
 
-fn run_all(app: &App, endpoint: &str, checks: Vec<&Check>, query: &Query<'_>) -> Response {
+fn run_all(app: &App, endpoint: &str, query: &Query<'_>) -> Response {
     let excluded: Vec<&str> = query.all("exclude").collect();
     let mut lines = String::new();
     let mut failed = Vec::new();
-    for check in &checks {
-        if excluded.contains(&check.name) {
-            let _ = writeln!(lines, "[+]{} excluded: ok", check.name);
-        } else if check.run(app, endpoint) {
-            let _ = writeln!(lines, "[+]{} ok", check.name);
-        } else {
-            let _ = writeln!(lines, "[-]{} failed: reason withheld", check.name);
-            failed.push(check.name);
+    for check in health::checks_of(app, endpoint) {
+        let passes = LazyCell::new(|| check.run(app, endpoint));
+        for name in check.names() {
+            if excluded.contains(&name) || (!*passes && !check.decides(endpoint)) {
+                let _ = writeln!(lines, "[+]{name} excluded: ok");
+            } else if *passes {
+                let _ = writeln!(lines, "[+]{name} ok");
+            } else {
+                let _ = writeln!(lines, "[-]{name} failed: reason withheld");
+                failed.push(name);
+            }
         }
     }
 

@@ -167,8 +167,10 @@ async fn discovery_lists_served_resources() {
 
 #[tokio::test]
 async fn health_endpoints_reflect_the_server_state() {
+    const START_STEP: &str = "poststarthook/crd-informer-synced";
     let server = Server::unbootstrapped(Default::default());
     server.get("/readyz").await.is(500);
+    server.get(&format!("/readyz/{START_STEP}")).await.is(500);
     let server = Server::start().await;
     assert_eq!(server.get("/readyz").await.is(200).body, b"ok");
     let verbose = server.get("/readyz?verbose&exclude=ping").await.is(200);
@@ -177,7 +179,11 @@ async fn health_endpoints_reflect_the_server_state() {
 
     server.get("/livez/nothing").await.is(404);
     for endpoint in ["healthz", "livez", "readyz"] {
-        server.get(&format!("/{endpoint}/etcd")).await.is(200);
+        let listed = String::from_utf8(server.get(&format!("/{endpoint}?verbose")).await.is(200).body).unwrap();
+        for name in ["etcd", START_STEP] {
+            server.get(&format!("/{endpoint}/{name}")).await.is(200);
+            assert!(listed.contains(&format!("[+]{name} ok\n")), "{listed}");
+        }
         let verbose = server.get(&format!("/{endpoint}?verbose&exclude=etcd")).await.is(200);
         assert!(!String::from_utf8(verbose.body).unwrap().contains("warn:"), "{endpoint}");
     }

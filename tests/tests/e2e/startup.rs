@@ -66,6 +66,8 @@ fn without_a_store_a_front_end_is_live_and_responds_429_until_the_store_starts()
     wait_for(&cluster, "/livez", "200")?;
     wait_for(&cluster, "/readyz", "500")?;
     wait_for(&cluster, "/api/v1/pods", "429")?;
+    let liveness = cluster.admin(1).get("/livez?verbose")?.body;
+    ensure!(liveness.contains("[+]etcd excluded: ok"), "{liveness}");
 
     let kubectl = Kubectl::newest(&cluster.kubeconfig_of(1))?;
     // An administrator is authorized without RBAC objects, and must not get a 404 for a CRD that is merely not loaded

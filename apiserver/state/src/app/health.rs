@@ -1,5 +1,6 @@
 //! The checks behind `/healthz`, `/livez` and `/readyz`.
 
+use std::iter::once;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -22,11 +23,44 @@ const KMS_PROVIDERS: &str = "kms-providers";
 /// Exists only with `--service-account-signing-endpoint`.
 const TOKEN_SIGNER: &str = "token-signer";
 /// The store check, under the name that kube-apiserver's probes and scripts use. It is not part of `/livez`, because
-/// restarting a front-end does not bring the store back. `/livez/etcd` is still served.
+/// restarting a front-end does not bring the store back. `/livez` still lists it, and `/livez/etcd` is served.
 const STORE: &str = "etcd";
 pub const SHUTDOWN: &str = "shutdown";
+const BOOTSTRAP: &str = "poststarthook/bootstrap-controller";
+/// The other steps of kube-apiserver's start that scripts wait for. A front-end takes them together with its bootstrap,
+/// so they are further names of that check.
+const START_STEPS: &[&str] = &[
+    "poststarthook/start-apiserver-admission-initializer",
+    "poststarthook/generic-apiserver-start-informers",
+    "poststarthook/storage-readiness",
+    "poststarthook/start-apiextensions-informers",
+    "poststarthook/start-apiextensions-controllers",
+    "poststarthook/crd-informer-synced",
+    "poststarthook/start-system-namespaces-controller",
+    "poststarthook/start-cluster-authentication-info-controller",
+    "poststarthook/start-service-ip-repair-controllers",
+    "poststarthook/scheduling/bootstrap-system-priority-classes",
+    "poststarthook/start-kube-aggregator-informers",
+    "poststarthook/apiservice-status-local-available-controller",
+    "poststarthook/apiservice-status-remote-available-controller",
+    "poststarthook/apiservice-registration-controller",
+    "poststarthook/kube-apiserver-autoregistration",
+    "autoregister-completion",
+    "poststarthook/apiservice-openapi-controller",
+];
 
 impl Check {
+    /// Returns every name under which the check is listed and served. Metrics and problems use only the first.
+    pub fn names(&self) -> impl Iterator<Item = &'static str> + use<> {
+        let others = if self.name == BOOTSTRAP { START_STEPS } else { &[] };
+        once(self.name).chain(others.iter().copied())
+    }
+
+    /// Whether the endpoint fails with the check.
+    pub fn decides(&self, endpoint: &str) -> bool {
+        self.endpoints.contains(&endpoint)
+    }
+
     fn exists(&self, app: &App) -> bool {
         match self.name {
             KMS_PROVIDERS => app.encryption.get().is_some_and(|e| e.is_healthy().is_some()),
@@ -81,7 +115,7 @@ const CHECKS: &[Check] = &[
         passes: |app| app.bootstrapped.load(Ordering::Acquire),
     },
     Check {
-        name: "poststarthook/bootstrap-controller",
+        name: BOOTSTRAP,
         endpoints: ALL_ENDPOINTS,
         passes: |app| app.bootstrapped.load(Ordering::Acquire),
     },
@@ -98,28 +132,27 @@ fn signer(app: &App) -> Option<&Arc<ExternalSigner>> {
 
 /// Returns every health path, for the index at `/`.
 pub fn paths(app: &App) -> impl Iterator<Item = String> {
-    let checks = CHECKS.iter().filter(|check| check.exists(app));
-    let single = checks.flat_map(|check| check.endpoints.iter().map(|endpoint| format!("/{endpoint}/{}", check.name)));
-    PATHS.into_iter().map(str::to_owned).chain(single)
+    PATHS.into_iter().flat_map(move |path| {
+        let names = checks_of(app, path.trim_start_matches('/')).flat_map(Check::names);
+        once(path.to_owned()).chain(names.map(move |name| format!("{path}/{name}")))
+    })
 }
 
-/// Returns the checks that an endpoint, such as `readyz`, runs.
-pub fn checks_of(app: &App, endpoint: &str) -> Vec<&'static Check> {
+/// Returns the checks that an endpoint, such as `readyz`, lists.
+pub fn checks_of(app: &App, endpoint: &str) -> impl Iterator<Item = &'static Check> {
     CHECKS
         .iter()
-        .filter(|check| check.exists(app) && check.endpoints.contains(&endpoint))
-        .collect()
+        .filter(move |check| check.exists(app) && (check.decides(endpoint) || check.name == STORE))
 }
 
 /// Returns the check that is served at `/<endpoint>/<name>`.
 pub fn find(app: &App, endpoint: &str, name: &str) -> Option<&'static Check> {
-    let check = CHECKS.iter().find(|check| check.name == name)?;
-    (check.exists(app) && (check.endpoints.contains(&endpoint) || name == STORE)).then_some(check)
+    checks_of(app, endpoint).find(|check| check.names().any(|known| known == name))
 }
 
 /// Whether any endpoint of any configuration has a check of this name.
 pub fn is_known(name: &str) -> bool {
-    CHECKS.iter().any(|check| check.name == name)
+    CHECKS.iter().flat_map(Check::names).any(|known| known == name)
 }
 
 /// Whether `/readyz` would pass.
@@ -130,7 +163,6 @@ pub fn is_ready(app: &App) -> bool {
 /// Returns the names of the checks that `/readyz` would fail.
 pub fn failing_checks(app: &App) -> Vec<&'static str> {
     checks_of(app, "readyz")
-        .iter()
         .filter(|check| !(check.passes)(app))
         .map(|check| check.name)
         .collect()
