@@ -135,7 +135,7 @@ pub async fn serve(
 
     tokio::select! {
         biased;
-        () = evicted_unless_authenticated(slot, &client) => {}
+        () = displaced_unless_authenticated(slot, &client) => {}
         result = serving => if let Some(Err(error)) = result {
             tracing::debug!(%address, %error, "connection ended");
         },
@@ -179,11 +179,11 @@ impl<'a> Opening<'a> {
         self.run(Box::pin(handshake)).await
     }
 
-    /// Returns `None` if the step fails, the deadline passes or the connection is evicted.
+    /// Returns `None` if the step fails, the deadline passes or the connection is displaced.
     async fn run<T>(&mut self, step: impl Future<Output = std::io::Result<T>>) -> Option<T> {
         let outcome = tokio::select! {
             outcome = timeout_at(self.deadline, step) => outcome,
-            () = self.slot.evicted() => return None,
+            () = self.slot.displaced() => return None,
         };
         match outcome {
             Ok(Ok(value)) => return Some(value),
@@ -194,12 +194,12 @@ impl<'a> Opening<'a> {
     }
 }
 
-/// Resolves when the connection is evicted from its slot. Never resolves once a request has authenticated.
-async fn evicted_unless_authenticated(mut slot: Slot<'_>, client: &ClientConnection) {
+/// Resolves when the connection is displaced from its slot. Never resolves once a request has authenticated.
+async fn displaced_unless_authenticated(mut slot: Slot<'_>, client: &ClientConnection) {
     tokio::select! {
         biased;
         () = client.authenticated.notified() => drop(slot),
-        () = slot.evicted() => return,
+        () = slot.displaced() => return,
     }
     std::future::pending().await
 }
@@ -365,7 +365,7 @@ async fn serve_http1(
                 announce_close(response.headers_mut());
             } else if app.stopping.load(Ordering::Acquire) {
                 announce_close(response.headers_mut());
-            } else if response.status().is_server_error() && !app.store.available() {
+            } else if response.status().is_server_error() && !app.cache.available() {
                 // The load balancer then chooses a ready front-end for the retry.
                 announce_close(response.headers_mut());
             }

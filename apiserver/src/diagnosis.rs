@@ -29,7 +29,7 @@ const MANY_CONNECTIONS: u64 = 100;
 pub async fn run(app: Arc<App>) {
     // The overview finds these problems again, in the costs of all front-ends. This front-end only logs them.
     let mut of_clients = ProblemLog::default();
-    let _ = tokio::time::timeout(TICK, app.store.wait_ready()).await;
+    let _ = tokio::time::timeout(TICK, app.cache.wait_ready()).await;
 
     let mut checks = Checks::new();
     let mut ticks = tokio::time::interval(TICK);
@@ -103,7 +103,7 @@ fn with_connections(app: &App, mut problem: Problem) -> Problem {
 
 /// A failure shows on the other front-ends, as a missing report.
 async fn deliver(app: &App, report: FrontEndReport) -> StoreSpace {
-    let error = match tokio::time::timeout(TICK, app.store.report(report)).await {
+    let error = match tokio::time::timeout(TICK, app.cache.report(report)).await {
         Ok(Ok(response)) => {
             return StoreSpace {
                 used_bytes: response.used_bytes,
@@ -126,7 +126,7 @@ pub async fn report_stop(app: &App) {
         stopped: true,
         ..FrontEndReport::default()
     };
-    if app.store.available() {
+    if app.cache.available() {
         let _ = tokio::time::timeout(FAREWELL_TIMEOUT, deliver(app, report)).await;
     }
 }

@@ -25,7 +25,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// Sets the budget, before anything is loaded.
 pub fn configure(app: &App) {
     if let Some(heap_bytes) = app.config.observability.process.heap_bytes {
-        app.store.set_heap_meter(heap_bytes);
+        app.cache.set_heap_meter(heap_bytes);
     }
     apply_limit(app);
 }

@@ -24,7 +24,7 @@ use kuorum_apiserver_state::audit_setup::AuditError;
 use kuorum_apiserver_state::opening::open_when_whole;
 use kuorum_apiserver_state::{audit_setup, encryption};
 use kuorum_apiserver_telemetry::monitoring;
-use kuorum_cache::{PlainText, Store};
+use kuorum_cache::{Cache, PlainText};
 use kuorum_platform::listener::{Port, Sharing};
 use tokio_util::sync::CancellationToken;
 
@@ -73,31 +73,31 @@ fn listen_advice(error: &std::io::Error) -> &'static str {
 /// can pass only after objects have been deleted.
 pub async fn run(config: Config, shutdown: CancellationToken, ready: ReadyCallback) -> Result<(), ServeError> {
     config.validate()?;
-    let store = Store::connect(kuorum_cache::Config { prefix: config.etcd_prefix.clone(), ..store_config(&config)? });
+    let cache = Cache::connect(kuorum_cache::Config { prefix: config.etcd_prefix.clone(), ..store_config(&config)? });
     let started: StartedCallback = Box::new(|address| tracing::info!(%address, "front-end is serving"));
-    start_boxed(config, store, shutdown, started, Some(ready)).await
+    start_boxed(config, cache, shutdown, started, Some(ready)).await
 }
 
 /// As [`run`], on a store that the caller has connected and not started (`kuorum dev`, tests). `started` is called
 /// with the address once connections are accepted.
 pub fn run_embedded(
     config: Config,
-    store: Store,
+    cache: Cache,
     shutdown: CancellationToken,
     started: StartedCallback,
 ) -> BoxFuture<'static, Result<(), ServeError>> {
-    start_boxed(config, store, shutdown, started, None)
+    start_boxed(config, cache, shutdown, started, None)
 }
 
 /// Boxed, so that the server is compiled here, and not again by each caller.
 fn start_boxed(
     config: Config,
-    store: Store,
+    cache: Cache,
     shutdown: CancellationToken,
     started: StartedCallback,
     ready: Option<ReadyCallback>,
 ) -> BoxFuture<'static, Result<(), ServeError>> {
-    Box::pin(start_and_serve(config, store, shutdown, started, ready))
+    Box::pin(start_and_serve(config, cache, shutdown, started, ready))
 }
 
 type StartedCallback = Box<dyn FnOnce(SocketAddr) + Send>;
@@ -105,7 +105,7 @@ type ReadyCallback = Box<dyn FnOnce() + Send>;
 
 async fn start_and_serve(
     config: Config,
-    store: Store,
+    cache: Cache,
     shutdown: CancellationToken,
     started: StartedCallback,
     ready: Option<ReadyCallback>,
@@ -123,7 +123,7 @@ async fn start_and_serve(
         tracing::warn!("{problem}");
     }
 
-    let mut authentication = auth::setup::authenticators(&config, &store, client_ca.clone())?;
+    let mut authentication = auth::setup::authenticators(&config, &cache, client_ca.clone())?;
     let proxy_ca = authentication.authenticator.front_proxy.as_ref().map(|proxy| proxy.ca.clone());
     let client_cas = [client_ca.clone()].into_iter().chain(proxy_ca).collect();
     let tls = TlsAcceptors::new(certificates.clone(), client_cas, &config)?;
@@ -131,8 +131,8 @@ async fn start_and_serve(
 
     let external = config.external_address(address.port());
     let auditor = audit_setup::open(&config.audit)?;
-    let encryption = encryption::load(&config, &store).await?;
-    let app = assemble(config, store, authentication.authenticator, external)?;
+    let encryption = encryption::load(&config, &cache).await?;
+    let app = assemble(config, cache, authentication.authenticator, external)?;
     app.shares_port.store(port.has_other_listener(), Ordering::Release);
     app.diagnostics.identity.get_or_init(|| FrontEndIdentity {
         lease: bootstrap::lease_name(&app, address.port()),
@@ -149,7 +149,7 @@ async fn start_and_serve(
     let _watchdog = Watchdog::start(tokio::runtime::Handle::current(), move |delay| cpu.record_delay(delay))
         .map_err(ServeError::Watchdog)?;
     memory::configure(&app);
-    app.store.start();
+    app.cache.start();
 
     let background = Background::new(app.clone());
     background.spawn_blocking("memory-limit", &app, memory::follow_limit);
@@ -182,7 +182,7 @@ async fn start_and_serve(
         result = serve => result,
         Err(error) = auth::setup::connect_signer(&app.config, &app.authenticator) => Err(error.into()),
         error = release::run(app.clone()) => Err(error.into()),
-        reason = app.store.wrong_prefix() => Err(ServeError::WrongPrefix(reason)),
+        reason = app.cache.wrong_prefix() => Err(ServeError::WrongPrefix(reason)),
     };
     app.shutdown.cancel();
     app.drain.cancel();
@@ -234,25 +234,25 @@ fn bind(config: &Config) -> Result<Port, ServeError> {
 
 async fn when_ready(app: Arc<App>, ready: ReadyCallback) {
     // A service manager must let the start end, or the units after it would never run, such as a load balancer.
-    let is_short_of_memory = || app.is_loaded() && app.store.is_closed();
+    let is_short_of_memory = || app.is_loaded() && app.cache.is_closed();
     while !health::is_ready(&app) && !is_short_of_memory() {
         tokio::time::sleep(serving::READY_POLL).await;
     }
     ready();
 }
 
-/// Wires together the state, admission, routes and handler chain. Must be called before [`Store::start`].
+/// Wires together the state, admission, routes and handler chain. Must be called before [`Cache::start`].
 pub fn assemble(
     config: Config,
-    store: Store,
+    cache: Cache,
     authenticator: auth::Authenticator,
     external_address: String,
 ) -> Result<Arc<App>, AppError> {
-    store.register(services::ports::resource_spec());
-    store.register(epoch_key::resource_spec());
+    cache.register(services::ports::resource_spec());
+    cache.register(epoch_key::resource_spec());
     let admission = Arc::new(Chain::from_config(&config)?);
     let handler_chain = stack::build_handler_chain(routes::router(admission.clone()), &config);
-    let app = App::new(config, store, authenticator, external_address, handler_chain)?;
+    let app = App::new(config, cache, authenticator, external_address, handler_chain)?;
     admission.observe(&app);
     admission.load_manifests(&app)?;
     Ok(app)

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use kuorum_cache::watch::{ChunkLimits, JsonLines, Scope, WatchStart, Watcher};
-use kuorum_cache::{Namespaces, Resource, ResourceSpec, Store, Txn, value};
+use kuorum_cache::{Cache, Namespaces, Resource, ResourceSpec, Txn, value};
 use kuorum_cache_testing::InMemory;
 use kuorum_schema::selector::shard::{self, HashRange, Shard, ShardKey, ShardSelector};
 use tokio::runtime::Runtime;
@@ -17,7 +17,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 struct Fixture {
     runtime: Runtime,
-    store: Store,
+    cache: Cache,
     resource: Resource,
 }
 
@@ -28,15 +28,15 @@ impl Fixture {
             .build()
             .expect("a runtime");
 
-        let store = Store::memory();
-        let resource = store.register(ResourceSpec {
+        let cache = Cache::memory();
+        let resource = cache.register(ResourceSpec {
             prefix: PREFIX.to_owned(),
             namespaced: true,
             fields: Vec::new(),
         });
-        store.start();
+        cache.start();
 
-        let fixture = Fixture { runtime, store, resource };
+        let fixture = Fixture { runtime, cache, resource };
         for n in 0..objects {
             fixture.put(&format!("o{n:06}"));
         }
@@ -48,7 +48,7 @@ impl Fixture {
         let json = format!("{head}\"namespace\":\"bench\"}},\"data\":{{\"v\":\"{}\"}}}}", "x".repeat(1024));
         let txn = Txn::new().put(self.resource.key("bench", name), value::pack(json.as_bytes(), head.len() as u32));
         self.runtime
-            .block_on(self.store.commit(txn, Instant::now() + TIMEOUT))
+            .block_on(self.cache.commit(txn, Instant::now() + TIMEOUT))
             .expect("the in-process store commits");
     }
 }
@@ -110,7 +110,7 @@ fn dispatch(c: &mut Criterion) {
     let mut group = c.benchmark_group("watch: one event");
     for watchers in [1, 100, 1_000] {
         let fixture = Fixture::new(10);
-        let start = WatchStart::After(fixture.store.revision());
+        let start = WatchStart::After(fixture.cache.revision());
         let mut all: Vec<Watcher> = (0..watchers)
             .map(|_| {
                 let watch = fixture.resource.watch(start, Scope::default(), None, Instant::now() + TIMEOUT);
@@ -129,7 +129,7 @@ fn dispatch(c: &mut Criterion) {
 
     for watchers in [100, 10_000] {
         let fixture = Fixture::new(10);
-        let start = WatchStart::After(fixture.store.revision());
+        let start = WatchStart::After(fixture.cache.revision());
         let scope = Scope { namespace: Some("elsewhere".into()), ..Scope::default() };
         let idle: Vec<Watcher> = (0..watchers)
             .map(|_| {
@@ -147,7 +147,7 @@ fn dispatch(c: &mut Criterion) {
 
     for count in [1, 16, 1_024] {
         let fixture = Fixture::new(10);
-        let start = WatchStart::After(fixture.store.revision());
+        let start = WatchStart::After(fixture.cache.revision());
         let mut shards: Vec<Watcher> = (0..count)
             .map(|index| {
                 let watch = fixture

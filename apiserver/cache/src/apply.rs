@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use kuorum_proto::v1;
 
 use self::decoding::Decoding;
-use crate::inner::StoreInner;
+use crate::inner::CacheInner;
 use crate::invariants::Violation;
 use crate::key::resource_prefix;
 use crate::observer::Change;
@@ -15,7 +15,7 @@ use crate::resource::{Contents, DecodedValue, Resource};
 use crate::snapshot::ResourceState;
 use crate::transform::Resolved;
 
-impl StoreInner {
+impl CacheInner {
     /// Applies whole transactions in revision order. Only one task may call this.
     pub fn apply(&self, events: &[v1::Event]) {
         let Some(last) = events.last() else {

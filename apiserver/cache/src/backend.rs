@@ -11,13 +11,13 @@ use tokio::time::Instant;
 
 pub use crate::context::{PastEvents, PastKeys, PastRead, PastReader, RANGE_BYTES_MAX};
 use crate::error::StoreError;
-use crate::inner::StoreInner;
+use crate::inner::CacheInner;
 use crate::policy::{CachePolicy, Evictable};
 use crate::reserve::Room;
 use crate::resource::Resource;
 use crate::txn::{CommitOutcome, Txn};
 
-/// A store that keeps the caches current. Methods without a comment do what those of [`Store`](crate::Store) promise.
+/// A store that keeps the caches current. Methods without a comment do what those of [`Cache`](crate::Store) promise.
 pub trait Backend: PastReader + Any {
     fn start(&self);
 
@@ -69,38 +69,38 @@ pub struct MemberState {
     pub status: Result<StatusResponse, String>,
 }
 
-/// The caches that a backend updates. Methods fail once the [`Store`](crate::Store) has been dropped.
-pub struct Caches(pub(crate) Weak<StoreInner>);
+/// The caches that a backend updates. Methods fail once the [`Cache`](crate::Store) has been dropped.
+pub struct Caches(pub(crate) Weak<CacheInner>);
 
 impl Caches {
     /// Announces that the initial load is complete.
     pub fn set_ready(&self) -> Result<(), StoreError> {
-        self.upgrade().map(|store| store.context.progress.set_ready(true))
+        self.upgrade().map(|cache| cache.context.progress.set_ready(true))
     }
 
     /// Announces the store's feature level.
     pub fn set_feature_level(&self, level: u64) -> Result<(), StoreError> {
-        self.upgrade().map(|store| store.context.negotiation.set_cluster_level(level))
+        self.upgrade().map(|cache| cache.context.negotiation.set_cluster_level(level))
     }
 
     /// Announces the store's `--max-request-bytes`.
     pub fn set_request_limit(&self, bytes: u64) -> Result<(), StoreError> {
-        self.upgrade().map(|store| store.context.negotiation.set_request_limit(bytes))
+        self.upgrade().map(|cache| cache.context.negotiation.set_request_limit(bytes))
     }
 
     /// Announces what is left of the store's quota.
     pub fn set_quota(&self, room: Room) -> Result<(), StoreError> {
-        self.upgrade().map(|store| *store.context.quota.write() = room)
+        self.upgrade().map(|cache| *cache.context.quota.write() = room)
     }
 
     /// Announces that the revisions before `revision` can no longer be read.
     pub fn compact(&self, revision: u64) -> Result<(), StoreError> {
-        self.upgrade().map(|store| store.context.progress.compact(revision))
+        self.upgrade().map(|cache| cache.context.progress.compact(revision))
     }
 
     /// Limits the budget for pinned versions, which otherwise follows the size of the caches.
     pub fn set_pinned_budget(&self, bytes: usize) -> Result<(), StoreError> {
-        self.upgrade().map(|store| store.context.pins.cap(bytes))
+        self.upgrade().map(|cache| cache.context.pins.cap(bytes))
     }
 
     /// Fills a resource that needs a load with `kvs`, which are its values at `revision` in key order.
@@ -122,7 +122,7 @@ impl Caches {
 
     /// Applies whole transactions in revision order. Only one caller at a time may do so.
     pub fn apply(&self, events: &[v1::Event]) -> Result<(), StoreError> {
-        self.upgrade().map(|store| store.apply(events))
+        self.upgrade().map(|cache| cache.apply(events))
     }
 
     /// Builds the outcome of a transaction whose precondition `index` has failed on the value `current`.
@@ -135,7 +135,7 @@ impl Caches {
         self.upgrade()?.conflict_outcome(index, current, revision)
     }
 
-    fn upgrade(&self) -> Result<Arc<StoreInner>, StoreError> {
+    fn upgrade(&self) -> Result<Arc<CacheInner>, StoreError> {
         self.0.upgrade().ok_or(StoreError::Deadline)
     }
 }

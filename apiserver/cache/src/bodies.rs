@@ -56,11 +56,11 @@ impl Resource {
     }
 
     async fn read_run(self, run: Run, revision: u64) -> Result<Run, SnapshotError> {
-        let store = self.shared.store.upgrade().ok_or(StoreError::Deadline)?;
+        let context = self.shared.context.upgrade().ok_or(StoreError::Deadline)?;
         let bytes: usize = run.iter().map(|object| object.json_len()).sum();
         // A large run takes several permits, so that the semaphore bounds the bytes in transit as well as the reads.
         let turns = (1 + bytes / RUN_BYTES_MAX).min(BODY_READS_MAX);
-        let _turns = store.reads.for_bodies.acquire_many(turns as u32).await;
+        let _turns = context.reads.for_bodies.acquire_many(turns as u32).await;
         let prefix = &self.spec().prefix;
 
         let mut loaded = Vec::with_capacity(run.len());
@@ -74,7 +74,7 @@ impl Resource {
             let start = Bytes::from(format!("{prefix}{}", first.key()));
             let end = Bytes::from(format!("{prefix}{}\0", last.key()));
             let deadline = Instant::now() + BATCH_TIMEOUT;
-            let past = store.range_at(start..end, revision, missing.len(), deadline).await?;
+            let past = context.range_at(start..end, revision, missing.len(), deadline).await?;
             SlowPath::StoreRead.count_all(past.kvs.len());
 
             // The range also has the keys of unreadable values, which the cache omits. They are skipped.

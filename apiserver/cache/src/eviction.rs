@@ -29,7 +29,12 @@ impl Resource {
     /// Whether memory is short and this resource can be evicted. An eviction waits for the lists that are sending the
     /// bodies, so new lists must not [pin](Resource::pin) them.
     pub fn awaits_eviction(&self) -> bool {
-        self.is_evictable() && self.shared.store.upgrade().is_some_and(|store| store.memory.room().is_short())
+        self.is_evictable()
+            && self
+                .shared
+                .context
+                .upgrade()
+                .is_some_and(|context| context.memory.room().is_short())
     }
 
     pub(crate) fn evicted_bytes(&self) -> usize {

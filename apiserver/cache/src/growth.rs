@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use crate::error::StoreError;
-use crate::inner::{ReserveMark, StoreInner};
+use crate::inner::{CacheInner, ReserveMark};
 use crate::reserve::{Limit, Refusal, Room};
 use crate::resource::Resource;
 
@@ -19,7 +19,7 @@ pub struct Growth<'a> {
     pub is_essential: bool,
 }
 
-impl StoreInner {
+impl CacheInner {
     pub fn is_short(&self) -> bool {
         let unloads = &self.context.unloads;
         self.context.memory.room().is_short()

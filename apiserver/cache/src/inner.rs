@@ -18,7 +18,7 @@ use crate::resource::Resource;
 use crate::txn::CommitOutcome;
 
 #[derive(Default)]
-pub(crate) struct StoreInner {
+pub(crate) struct CacheInner {
     pub context: Arc<Context>,
     pub resources: RwLock<HashMap<String, Resource>>,
     /// Held while a batch of events is applied, which reaches the resources in no particular order.
@@ -33,11 +33,11 @@ pub(crate) struct StoreInner {
     pub is_about_to_close: AtomicBool,
     pub excess: Mutex<Excess>,
     pub own_writes: OwnWrites,
-    /// See [`crate::Store::defer`].
+    /// See [`crate::Cache::defer`].
     pub deferred: OnceLock<&'static [&'static str]>,
-    /// The revision at the last call of [`StoreInner::release_old_versions`].
+    /// The revision at the last call of [`CacheInner::release_old_versions`].
     pub aged_revision: AtomicU64,
-    /// See [`crate::Store::wrong_prefix`].
+    /// See [`crate::Cache::wrong_prefix`].
     pub wrong_prefix: watch::Sender<Option<String>>,
 }
 
@@ -58,7 +58,7 @@ pub(crate) struct Excess {
 
 type HandlerFactory = Box<dyn Fn(&Resource) -> Option<Arc<dyn Observer>> + Send + Sync>;
 
-impl StoreInner {
+impl CacheInner {
     pub fn resources(&self) -> Vec<Resource> {
         self.resources.read().values().cloned().collect()
     }

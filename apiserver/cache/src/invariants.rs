@@ -10,7 +10,7 @@
 //! | No memory account is below zero. | [`debit`] | The account is zero. |
 //!
 //! An object's revision only grows because of the first two: a resource applies only events that are newer than its
-//! state. The checks that visit every object are in [`Store::check_invariants`](crate::Store::check_invariants).
+//! state. The checks that visit every object are in [`Cache::check_invariants`](crate::Cache::check_invariants).
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

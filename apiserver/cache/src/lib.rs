@@ -3,7 +3,7 @@
 //!
 //! The crate handles keys, bytes and the object fields that selectors use. It has no knowledge of kinds.
 //!
-//! - [`Store`]: fences, transactions and the registered resources. Cheap to clone.
+//! - [`Cache`]: fences, transactions and the registered resources. Cheap to clone.
 //! - [`Resource`]: the in-memory objects of one key prefix, with its watches. Its [`View`] has the objects.
 //! - [`value`]: the stored format (`docs/architecture.md`, "Values").
 //!
@@ -18,14 +18,14 @@
 //!    `namespaces`, `memory`, `occupancy`, `observer`, `txn`, `object_tree`, `node_index`, `snapshot`, `pinned`,
 //!    `policy`, `shared_reads`, `negotiation`, `own_writes`, `unloads`.
 //! 2. One resource: `context`, `watch`, `resource`, `uncached`, `past_objects`, `bodies`, `read_through`, `unreadable`,
-//!    `eviction`, `compaction`, `replay`, `initial_events`, `watch_start`, `stats`.
+//!    `eviction`, `repacking`, `replay`, `initial_events`, `watch_start`, `stats`.
 //! 3. All resources: `inner`, `pressure`, `growth`, `apply`, `backend`.
-//! 4. The gRPC backend, `remote`, and then `store`, `scan` and `kubernetes_version`.
+//! 4. The gRPC backend, `remote`, and then `cache`, `scan` and `kubernetes_version`.
 
 mod apply;
 pub mod backend;
 mod bodies;
-mod compaction;
+mod cache;
 mod context;
 mod error;
 mod eviction;
@@ -50,6 +50,7 @@ mod policy;
 mod pressure;
 mod read_through;
 mod remote;
+mod repacking;
 mod replay;
 mod reserve;
 mod resource;
@@ -59,7 +60,6 @@ mod shared_reads;
 mod slow_path;
 mod snapshot;
 mod stats;
-mod store;
 mod transform;
 mod txn;
 mod uncached;
@@ -70,6 +70,7 @@ pub mod watch;
 mod watch_start;
 
 pub use backend::{Detail, MemberState};
+pub use cache::Cache;
 pub use error::{NotLoaded, StoreError};
 pub use growth::Growth;
 pub use invariants::Violation;
@@ -84,7 +85,7 @@ pub use object::{
 };
 pub use observer::Observer;
 pub use past_objects::PastRange;
-pub use pinned::{Eviction, Pinned, PinnedStats, UNPINNED_BYTES_MAX};
+pub use pinned::{Abort, Pinned, PinnedStats, UNPINNED_BYTES_MAX};
 pub use policy::{CachePolicy, Evictable};
 pub use read_through::Lookup;
 pub use remote::connect::{Config, Connect, ConnectError, PlainText, TlsFiles, endpoint, until_silent};
@@ -93,7 +94,6 @@ pub use resource::{Resource, ResourceSpec, View};
 pub use scan::{ScanBatch, StoredValue};
 pub use slow_path::SlowPath;
 pub use snapshot::{Snapshot, SnapshotCursor, SnapshotError};
-pub use store::Store;
 pub use transform::{KeyTag, TransformerError, Unreadable, ValueTransformer};
 pub use txn::{CommitOutcome, Expect, Txn};
 pub use unloads::UnloadCount;

@@ -42,7 +42,12 @@ impl Resource {
         while let Some(batch) = range.next_batch(usize::MAX, deadline).await? {
             objects.extend(batch.iter().cloned());
             // The resource may have been much larger at that revision than it is now.
-            if self.shared.store.upgrade().is_some_and(|store| store.memory.is_exhausted()) {
+            if self
+                .shared
+                .context
+                .upgrade()
+                .is_some_and(|context| context.memory.is_exhausted())
+            {
                 return Err(StoreError::HeapFull("the list does not fit into memory; use a limit").into());
             }
         }
@@ -144,13 +149,13 @@ impl PastRange {
         }
 
         self.resource.check_not_skipped(self.revision)?;
-        let store = self.resource.shared.store.upgrade().ok_or(StoreError::Deadline)?;
-        let _turn = timeout_at(deadline, store.reads.for_lists.acquire())
+        let context = self.resource.shared.context.upgrade().ok_or(StoreError::Deadline)?;
+        let _turn = timeout_at(deadline, context.reads.for_lists.acquire())
             .await
             .map_err(|_| StoreError::Deadline)?;
 
         let count = count.clamp(1, BATCH_OBJECTS_MAX);
-        let PastKeys { kvs, is_cut } = store
+        let PastKeys { kvs, is_cut } = context
             .range_at(self.next.clone()..self.end.clone(), self.revision, count, deadline)
             .await?;
         self.next = match kvs.last() {

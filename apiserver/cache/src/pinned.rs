@@ -2,7 +2,7 @@
 //!
 //! A snapshot shares its objects with the cache and costs nothing until they change. A version that is replaced is
 //! charged to the newest snapshot that contains it, and passes to the next older one when that is released, so every
-//! version is counted once (the dead lists of ZFS). Beyond the budget snapshots are evicted: first those that only wait
+//! version is counted once (the dead lists of ZFS). Beyond the budget snapshots are aborted: first those that only wait
 //! for a continue token, which the store can serve as well, then those of responses that are still being sent.
 //!
 //! Small responses, and changes of a resource without pins, do not take the ledger's lock.
@@ -34,7 +34,7 @@ pub struct PinnedStats {
     pub bytes: usize,
     /// Applies to `bytes` without the largest pin, so that a single list always completes.
     pub budget_bytes: usize,
-    pub evictions: u64,
+    pub aborts: u64,
 }
 
 /// Charges a reader's memory to the budget until it is dropped.
@@ -42,32 +42,32 @@ pub struct Pinned(Arc<PinGuard>);
 
 /// Lets the owner of a response check whether its [`Pinned`] memory must be released.
 #[derive(Clone, Default)]
-pub struct Eviction(Weak<PinGuard>);
+pub struct Abort(Weak<PinGuard>);
 
 impl Pinned {
-    pub fn eviction(&self) -> Eviction {
-        Eviction(Arc::downgrade(&self.0))
+    pub fn abort(&self) -> Abort {
+        Abort(Arc::downgrade(&self.0))
     }
 }
 
-impl Eviction {
-    /// Whether the pin was evicted and is still held.
+impl Abort {
+    /// Whether the pin was aborted and is still held.
     pub fn is_pending(&self) -> bool {
-        self.0.upgrade().is_some_and(|reader| reader.evicted.load(Ordering::Relaxed))
+        self.0.upgrade().is_some_and(|reader| reader.aborted.load(Ordering::Relaxed))
     }
 }
 
 struct PinGuard {
     budget: Budget,
     key: PinKey,
-    evicted: Arc<AtomicBool>,
+    aborted: Arc<AtomicBool>,
 }
 
 impl Drop for PinGuard {
     fn drop(&mut self) {
         let mut ledger = self.budget.0.lock();
-        // After an eviction, the key may belong to a new entry.
-        if !self.evicted.load(Ordering::Relaxed) {
+        // After an abort, the key may belong to a new entry.
+        if !self.aborted.load(Ordering::Relaxed) {
             let released = ledger.release(self.key, |entry| entry.readers -= 1);
             // Freeing the objects takes too long to do it under the lock.
             drop(ledger);
@@ -98,7 +98,7 @@ struct Ledger {
     current_bytes: Arc<AtomicUsize>,
     /// What the memory limit leaves.
     cap_bytes: Option<usize>,
-    evictions: u64,
+    aborts: u64,
     last_account: u64,
 }
 
@@ -121,7 +121,7 @@ struct PinEntry {
     readers: usize,
     /// When the last page was served, if the snapshot is kept for a continue token.
     retained_since: Option<Instant>,
-    evicted: Arc<AtomicBool>,
+    aborted: Arc<AtomicBool>,
     /// The replaced versions that no newer snapshot contains.
     replaced: Vec<Version>,
     /// The size of `replaced`, plus the bytes that the entry never shared with the cache.
@@ -159,7 +159,7 @@ impl Budget {
 
     fn add_reader(&self, key: PinKey, entry: &mut PinEntry) -> Pinned {
         entry.readers += 1;
-        Pinned(Arc::new(PinGuard { budget: self.clone(), key, evicted: entry.evicted.clone() }))
+        Pinned(Arc::new(PinGuard { budget: self.clone(), key, aborted: entry.aborted.clone() }))
     }
 
     pub fn stats(&self) -> PinnedStats {
@@ -167,7 +167,7 @@ impl Budget {
         PinnedStats {
             bytes: ledger.pinned_bytes,
             budget_bytes: ledger.budget_bytes(),
-            evictions: ledger.evictions,
+            aborts: ledger.aborts,
         }
     }
 
@@ -183,9 +183,9 @@ impl Budget {
         enforce(ledger);
     }
 
-    /// Evicts every entry that takes memory, also the largest.
-    pub fn evict_all(&self) {
-        evict(self.0.lock(), |ledger| Some(*ledger.entries.iter().find(|(_, entry)| entry.bytes > 0)?.0));
+    /// Aborts every entry that takes memory, also the largest.
+    pub fn abort_all(&self) {
+        abort(self.0.lock(), |ledger| Some(*ledger.entries.iter().find(|(_, entry)| entry.bytes > 0)?.0));
     }
 }
 
@@ -273,8 +273,8 @@ impl Account {
     }
 
     /// Also aborts the responses that hold a snapshot.
-    pub fn evict_all(&self) {
-        evict(self.budget.0.lock(), |ledger| {
+    pub fn abort_all(&self) {
+        abort(self.budget.0.lock(), |ledger| {
             let (newest, _) = ledger.entries.range(account_keys(self.id)).next_back()?;
             Some(*newest)
         });
@@ -321,22 +321,22 @@ impl Account {
     }
 }
 
-/// Evicts entries until the budget holds.
+/// Aborts entries until the budget holds.
 fn enforce(ledger: MutexGuard<'_, Ledger>) {
-    evict(ledger, Ledger::next_to_evict);
+    abort(ledger, Ledger::next_to_abort);
 }
 
-/// Evicts the entries that `next` chooses, and frees their objects after releasing the lock.
-fn evict(mut ledger: MutexGuard<'_, Ledger>, next: impl Fn(&Ledger) -> Option<PinKey>) {
-    let mut evicted = Vec::new();
+/// Aborts the entries that `next` chooses, and frees their objects after releasing the lock.
+fn abort(mut ledger: MutexGuard<'_, Ledger>, next: impl Fn(&Ledger) -> Option<PinKey>) {
+    let mut aborted = Vec::new();
     while let Some(entry) = next(&ledger).and_then(|key| ledger.remove(key)) {
-        entry.evicted.store(true, Ordering::Relaxed);
-        ledger.evictions += 1;
-        evicted.push(entry);
+        entry.aborted.store(true, Ordering::Relaxed);
+        ledger.aborts += 1;
+        aborted.push(entry);
     }
 
     drop(ledger);
-    drop(evicted);
+    drop(aborted);
 }
 
 fn account_keys(account: u64) -> RangeInclusive<PinKey> {
@@ -388,7 +388,7 @@ impl Ledger {
         Some(entry)
     }
 
-    fn next_to_evict(&self) -> Option<PinKey> {
+    fn next_to_abort(&self) -> Option<PinKey> {
         let excess = self.pinned_bytes.checked_sub(self.budget_bytes())?;
         // The largest pin is exempt from the budget, so that a single list always completes.
         if self.entries.values().any(|entry| entry.bytes >= excess) {

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::inner::{Excess, StoreInner};
+use crate::inner::{CacheInner, Excess};
 use crate::resource::Resource;
 use crate::unloads::UnloadCount;
 
@@ -26,7 +26,7 @@ const COMPACTION_TIME_MAX: Duration = Duration::from_secs(15);
 /// A ring keeps this much of its events at any age, which spares the watchers of a quiet resource a new list.
 const AGELESS_RING_BYTES: usize = 256 << 10;
 
-impl StoreInner {
+impl CacheInner {
     /// Keeps the rings of all resources within their share of the memory.
     pub fn limit_recent_events(&self) {
         let memory = &self.context.memory;
@@ -92,20 +92,20 @@ impl StoreInner {
 
     pub async fn compact_all(&self) {
         for resource in self.significant() {
-            resource.compact().await;
+            resource.repack().await;
         }
     }
 
     pub async fn compact_what_is_due(&self) {
         for resource in self.due_for_compaction() {
-            resource.compact().await;
+            resource.repack().await;
         }
     }
 
     fn due_for_compaction(&self) -> Vec<Resource> {
         let is_urgent = self.is_about_to_close.load(Ordering::Relaxed);
         let mut resources = self.significant();
-        resources.retain(|resource| resource.is_compaction_due(is_urgent));
+        resources.retain(|resource| resource.is_repacking_due(is_urgent));
         resources
     }
 
@@ -116,7 +116,7 @@ impl StoreInner {
         let shares = memory.shares();
         let heap = memory.heap_without_loads();
         if heap > shares.heap_max() {
-            self.context.pins.evict_all();
+            self.context.pins.abort_all();
         }
 
         let data_bytes = self.context.occupancy.cached_bytes();

@@ -213,8 +213,8 @@ impl Resource {
     }
 
     fn check_room(&self, bytes: usize) -> Result<(), StoreError> {
-        match self.shared.store.upgrade() {
-            Some(store) if bytes > store.memory.shares().transient() => {
+        match self.shared.context.upgrade() {
+            Some(context) if bytes > context.memory.shares().transient() => {
                 Err(StoreError::NoMemory(self.spec().prefix.clone()))
             }
             _ => Ok(()),
@@ -267,11 +267,11 @@ impl Resource {
     /// Reads the current value of a store key.
     pub(crate) async fn read_key(&self, key: String, deadline: Instant) -> Result<Option<v1::KeyValue>, StoreError> {
         SlowPath::StoreRead.count();
-        let store = self.shared.store.upgrade().ok_or(StoreError::Deadline)?;
+        let context = self.shared.context.upgrade().ok_or(StoreError::Deadline)?;
         let end = Bytes::from(format!("{key}\0"));
         // A load may have been ahead of the events.
         let revision = self.current_revision().max(self.state_in_memory().changed);
-        let past = store
+        let past = context
             .range_at(key.into()..end, revision, 1, deadline)
             .await
             .map_err(transient)?;

@@ -45,7 +45,7 @@ use self::position::Position;
 use self::write::TxnWriter;
 use crate::backend::{Backend, Caches, Detail, MemberState, PastEvents, PastKeys, PastRead, PastReader};
 use crate::error::StoreError;
-use crate::inner::StoreInner;
+use crate::inner::CacheInner;
 use crate::resource::Resource;
 use crate::txn::{CommitOutcome, Txn};
 
@@ -53,7 +53,7 @@ use crate::txn::{CommitOutcome, Txn};
 pub(crate) const MESSAGE_BYTES_MAX: usize = 256 << 20;
 
 pub(crate) struct Remote {
-    store: Weak<StoreInner>,
+    cache: Weak<CacheInner>,
     members: Arc<Members>,
     fences: Arc<Fences>,
     writer: Arc<TxnWriter>,
@@ -67,13 +67,13 @@ pub(crate) struct Remote {
 }
 
 impl Remote {
-    pub fn new(config: Config, Caches(store): Caches) -> Self {
+    pub fn new(config: Config, Caches(cache): Caches) -> Self {
         let stop = CancellationToken::new();
         let contact = Arc::new(LeaderContact::new());
         let position = Arc::new(Position::default());
         let keyspace = Arc::new(Keyspace::new(config.prefix.clone()));
         Remote {
-            store,
+            cache,
             writer: Arc::new(TxnWriter::new(config.client_id, contact.clone(), position.clone(), keyspace.clone())),
             members: Arc::new(Members::new(config)),
             fences: Arc::new(Fences::new(contact.clone())),
@@ -90,7 +90,7 @@ impl Remote {
 impl Backend for Remote {
     fn start(&self) {
         let session = session::run(
-            self.store.clone(),
+            self.cache.clone(),
             self.members.clone(),
             self.fences.clone(),
             self.contact.clone(),
@@ -111,8 +111,8 @@ impl Backend for Remote {
     }
 
     fn load(&self, _: &Resource) {
-        if let Some(store) = self.store.upgrade() {
-            store.registered.notify_one();
+        if let Some(cache) = self.cache.upgrade() {
+            cache.registered.notify_one();
         }
     }
 
@@ -156,8 +156,8 @@ impl Backend for Remote {
 
     fn commit(&self, txn: Txn, deadline: Instant) -> BoxFuture<'_, Result<CommitOutcome, StoreError>> {
         Box::pin(async move {
-            let store = self.store.upgrade().ok_or(StoreError::Deadline)?;
-            self.writer.commit(txn, deadline, &store).await
+            let cache = self.cache.upgrade().ok_or(StoreError::Deadline)?;
+            self.writer.commit(txn, deadline, &cache).await
         })
     }
 }

@@ -30,17 +30,17 @@ static FAILURE_LOG: Throttle = Throttle::new(Duration::from_secs(60));
 impl Resource {
     /// Reads the first events of `bucket` in `range`. While the store is unavailable, the batch makes no progress.
     pub(crate) async fn replay(self, bucket: BucketKey, range: Revisions) -> Result<Batch, WatchError> {
-        let store = self.shared.store.upgrade().ok_or(WatchError::Closed)?;
+        let context = self.shared.context.upgrade().ok_or(WatchError::Closed)?;
         let is_long = range.up_to - range.after > 1;
         let read_ahead = if is_long {
-            store.reads.read_ahead.clone().try_acquire_owned().ok()
+            context.reads.read_ahead.clone().try_acquire_owned().ok()
         } else {
             None
         };
         let bytes = if read_ahead.is_some() { READ_AHEAD_BYTES } else { BATCH_BYTES };
 
         // The read is of the whole resource, so that late watchers of different buckets can share it.
-        let read = self.clone().read_batch(store, range, bytes);
+        let read = self.clone().read_batch(context, range, bytes);
         let shared = self.shared.event_reads.join((range, bytes), read);
         let batch = shared.await.ok_or(WatchError::Closed)??;
 
@@ -49,9 +49,9 @@ impl Resource {
     }
 
     /// Reads the first events of the whole resource in `range`.
-    async fn read_batch(self, store: Arc<Context>, range: Revisions, bytes: usize) -> Result<Arc<Batch>, WatchError> {
-        let _turn = store.reads.for_watchers.acquire().await;
-        let past = self.read_events(&store, range, bytes).await?;
+    async fn read_batch(self, context: Arc<Context>, range: Revisions, bytes: usize) -> Result<Arc<Batch>, WatchError> {
+        let _turn = context.reads.for_watchers.acquire().await;
+        let past = self.read_events(&context, range, bytes).await?;
 
         let mut events = Vec::new();
         for event in &past.events {
@@ -77,14 +77,14 @@ impl Resource {
     }
 
     async fn index(&self, mut range: Revisions) -> Result<(), WatchError> {
-        let store = self.shared.store.upgrade().ok_or(WatchError::Closed)?;
+        let context = self.shared.context.upgrade().ok_or(WatchError::Closed)?;
         let mut older =
-            RecentEvents::new(node_field(&self.spec().fields), store.memory.index_limit.clone(), range.after);
+            RecentEvents::new(node_field(&self.spec().fields), context.memory.index_limit.clone(), range.after);
         let mut failures = 0;
 
         while range.after < range.up_to {
-            let _turn = store.reads.for_indexes.acquire().await;
-            let past = self.read_events(&store, range, INDEXING_BATCH_BYTES).await?;
+            let _turn = context.reads.for_indexes.acquire().await;
+            let past = self.read_events(&context, range, INDEXING_BATCH_BYTES).await?;
             // A read that makes no progress has found the store unavailable.
             if past.reached == range.after {
                 failures += 1;
@@ -102,7 +102,7 @@ impl Resource {
                 tokio::task::coop::consume_budget().await;
             }
 
-            older.evict(|_| {});
+            older.trim(|_| {});
             range.after = past.reached;
         }
 
@@ -111,9 +111,9 @@ impl Resource {
     }
 
     /// An unavailable store is not an error, because after any error a client would list the resource again.
-    async fn read_events(&self, store: &Context, range: Revisions, bytes: usize) -> Result<PastEvents, WatchError> {
+    async fn read_events(&self, context: &Context, range: Revisions, bytes: usize) -> Result<PastEvents, WatchError> {
         let Revisions { after, up_to } = range;
-        match store.events(&self.spec().prefix, after, up_to, bytes).await {
+        match context.events(&self.spec().prefix, after, up_to, bytes).await {
             Ok(past) => Ok(past),
             Err(SnapshotError::Compacted { requested, oldest }) => Err(WatchError::Expired { requested, oldest }),
             Err(error) => {

@@ -49,7 +49,7 @@ pub struct Resource {
 pub(crate) struct ResourceInner {
     pub spec: ResourceSpec,
     policy: CachePolicy,
-    pub store: Weak<Context>,
+    pub context: Weak<Context>,
     /// Held from reading the state to replacing it. Lock order: this, the hub, the contents' `index`, their `nodes`.
     pub writer: Mutex<()>,
     residence: watch::Sender<Residence>,
@@ -69,7 +69,7 @@ pub(crate) struct ResourceInner {
     pub needs_retry: AtomicBool,
     /// Held while evicted values are read for such an attempt.
     pub retrying: tokio::sync::Mutex<()>,
-    /// The memory of the versions that have been replaced or deleted since the last load or compaction.
+    /// The memory of the versions that have been replaced or deleted since the last load or repacking.
     pub freed_bytes: AtomicUsize,
     /// Held while bodies are evicted.
     pub evicting: tokio::sync::Mutex<()>,
@@ -84,21 +84,21 @@ pub(crate) struct ResourceInner {
 }
 
 impl Resource {
-    pub(crate) fn new(spec: ResourceSpec, policy: CachePolicy, store: &Arc<Context>) -> Self {
+    pub(crate) fn new(spec: ResourceSpec, policy: CachePolicy, context: &Arc<Context>) -> Self {
         let shared = ResourceInner {
-            hub: Hub::new(&spec.fields, store.memory.index_limit.clone(), store.memory.recent_events.subtotal()),
+            hub: Hub::new(&spec.fields, context.memory.index_limit.clone(), context.memory.recent_events.subtotal()),
             metrics: ResourceMetrics::new(&spec.prefix),
             spec,
             policy,
-            store: Arc::downgrade(store),
+            context: Arc::downgrade(context),
             writer: Mutex::default(),
             drops_bodies: AtomicBool::new(policy == CachePolicy::Never(Evictable::Bodies)),
             weight: AtomicUsize::new(1),
             eager_schema: OnceLock::new(),
             observers: Observers::default(),
             event_handlers: Observers::default(),
-            subtotal: store.memory.objects.subtotal(),
-            pins: store.pins.open_account(),
+            subtotal: context.memory.objects.subtotal(),
+            pins: context.pins.open_account(),
             needs_retry: AtomicBool::new(false),
             retrying: tokio::sync::Mutex::default(),
             residence: watch::Sender::new(Residence::Loading(None)),
@@ -175,7 +175,7 @@ impl Resource {
         let outcome = match state {
             Some(state) => {
                 let objects = Vec::from_iter(state.objects.iter().cloned());
-                replace_in_steps(&*observer, &objects, self.index_budget(self.shared.store.upgrade().as_deref()))
+                replace_in_steps(&*observer, &objects, self.index_budget(self.shared.context.upgrade().as_deref()))
             }
             None => {
                 observer.unloaded();
@@ -195,8 +195,8 @@ impl Resource {
     }
 
     /// Returns the budget within which indexes must be built, unless the resource is kept even if they exceed it.
-    fn index_budget<'a>(&self, store: Option<&'a Context>) -> Option<&'a MemoryBudget> {
-        if self.may_be_unloaded() { Some(&store?.memory) } else { None }
+    fn index_budget<'a>(&self, context: Option<&'a Context>) -> Option<&'a MemoryBudget> {
+        if self.may_be_unloaded() { Some(&context?.memory) } else { None }
     }
 
     /// The index of a selectable field, for [`Object::field`].
@@ -240,18 +240,18 @@ impl Resource {
     }
 
     pub(crate) fn compact_revision(&self) -> u64 {
-        self.shared.store.upgrade().map_or(0, |store| store.progress.compacted())
+        self.shared.context.upgrade().map_or(0, |context| context.progress.compacted())
     }
 
     /// Returns the revision at which the store went on, if it has skipped `revision`. A client that has such a revision
     /// has seen writes that the store has lost.
     pub(crate) fn end_of_skip(&self, revision: u64) -> Option<u64> {
-        self.shared.store.upgrade()?.progress.skips.read().end_of(revision)
+        self.shared.context.upgrade()?.progress.skips.read().end_of(revision)
     }
 
     /// Returns the revision up to which all events have been applied.
     pub fn current_revision(&self) -> u64 {
-        self.shared.store.upgrade().map_or(0, |store| store.progress.revision())
+        self.shared.context.upgrade().map_or(0, |context| context.progress.revision())
     }
 
     /// Strips the resource's prefix from a store key.

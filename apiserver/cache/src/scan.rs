@@ -4,10 +4,10 @@ use bytes::Bytes;
 use kuorum_proto::prefix::REGISTRY;
 use tokio::time::Instant;
 
+use crate::cache::Cache;
 use crate::error::StoreError;
 use crate::key::{prefix_end, resource_prefix};
 use crate::read_through::transient;
-use crate::store::Store;
 
 const BATCH_VALUES_MAX: usize = 1000;
 
@@ -26,7 +26,7 @@ pub struct ScanBatch {
     pub next: Option<Bytes>,
 }
 
-impl Store {
+impl Cache {
     /// Reads a batch of current values, from the key `from` on, of the resources whose prefix `is_wanted`. The rest of
     /// any other resource is skipped without being read.
     ///

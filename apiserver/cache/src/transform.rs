@@ -37,7 +37,7 @@ pub trait ValueTransformer: Send + Sync {
 
     /// Begins to fetch the key material that [`ValueTransformer::decrypt`] needs for this value. The future ends when
     /// that fetch does, or has lasted for `timeout`, also if an earlier value began it. If the key arrives later,
-    /// [`Store::retry_unreadable`](crate::Store::retry_unreadable) must be called. Returns `None` if there is nothing
+    /// [`Cache::retry_unreadable`](crate::Cache::retry_unreadable) must be called. Returns `None` if there is nothing
     /// to wait for.
     fn prepare(&self, prefix: &str, stored: &Bytes, timeout: Duration) -> Option<BoxFuture<'static, ()>>;
 }

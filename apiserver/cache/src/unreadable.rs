@@ -92,8 +92,10 @@ impl Resource {
 
     /// Returns whether the object would be encrypted differently if it were written now.
     pub fn is_stale(&self, object: &Object) -> bool {
-        let Some(store) = self.shared.store.upgrade() else { return false };
-        store
+        let Some(context) = self.shared.context.upgrade() else {
+            return false;
+        };
+        context
             .transformer
             .get()
             .is_some_and(|t| t.is_stale(&self.spec().prefix, object.key_tag()))
@@ -188,8 +190,8 @@ impl Resource {
     }
 
     fn begin_to_fetch_key(&self, stored: &Bytes) {
-        let Some(store) = self.shared.store.upgrade() else { return };
-        if let Some(transformer) = store.transformer.get() {
+        let Some(context) = self.shared.context.upgrade() else { return };
+        if let Some(transformer) = context.transformer.get() {
             // The call begins the fetch. Its future would only wait for the result.
             drop(transformer.prepare(&self.spec().prefix, stored, Duration::ZERO));
         }

@@ -209,7 +209,7 @@ impl CrdController {
         while let Some(object) = objects.find(Namespaces::All, &start, 1, |_| true).await?.pop() {
             let txn = Txn::remove(objects.key(object.namespace(), object.name()), object.revision())
                 .expect(crd.key.clone(), Expect::ModRevision(crd.revision));
-            self.app.store.commit(txn, caches::deadline()).await?;
+            self.app.cache.commit(txn, caches::deadline()).await?;
             start = format!("{}\0", object.key());
         }
         Ok(())

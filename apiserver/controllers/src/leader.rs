@@ -42,7 +42,7 @@ pub async fn run<F>(app: &Arc<App>, name: &str, identity: &str, term: &Term, wor
 where
     F: Future<Output = ()>,
 {
-    let terms = app.store.register(ResourceSpec {
+    let terms = app.cache.register(ResourceSpec {
         prefix: TERMS.to_owned(),
         namespaced: false,
         fields: Vec::new(),
@@ -70,7 +70,7 @@ where
 
         let loss = tokio::select! {
             () = work() => return election.release().await,
-            () = app.store.wait_for_residence(|| !app.store.is_intact()) => Loss::Incomplete,
+            () = app.cache.wait_for_residence(|| !app.cache.is_intact()) => Loss::Incomplete,
             loss = election.renew_until_lost(revision) => loss,
         };
         if loss == Loss::Incomplete {
@@ -147,7 +147,7 @@ impl Election<'_> {
             .expect(leases.key("kube-system", self.name), Expect::ModRevision(lease_revision))
             .put(self.term_key(), value::named(self.name));
 
-        Ok(match self.app.store.commit(txn, caches::deadline()).await? {
+        Ok(match self.app.cache.commit(txn, caches::deadline()).await? {
             CommitOutcome::Committed(revision) => Some(revision),
             CommitOutcome::Conflict { .. } => None,
         })

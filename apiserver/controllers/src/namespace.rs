@@ -57,9 +57,9 @@ fn terminating_namespace(change: Change<'_>) -> Option<String> {
 
 /// Adds a terminating namespace when its last object of a resource is gone.
 fn watch_contents(app: &App, queue: Queue, namespaces: Resource) {
-    let store = app.store.clone();
-    app.store.add_event_handlers(move |resource| {
-        let store = store.clone();
+    let cache = app.cache.clone();
+    app.cache.add_event_handlers(move |resource| {
+        let cache = cache.clone();
         let namespaces = namespaces.clone();
         let prefix = resource.spec().prefix.clone();
 
@@ -69,7 +69,7 @@ fn watch_contents(app: &App, queue: Queue, namespaces: Resource) {
                 .ok()?
                 .get("", change.deleted()?.namespace())
                 .filter(|found| found.deleting())?;
-            let remaining = store
+            let remaining = cache
                 .resource(&prefix)?
                 .view()
                 .map(|view| view.snapshot().cursor(Namespaces::Only(namespace.name()), "").remaining());
@@ -167,7 +167,7 @@ impl NamespaceController {
 
         let mut occupied = Vec::new();
         for kind in kinds {
-            let Some(resource) = self.app.store.resource(&kind.storage_prefix) else {
+            let Some(resource) = self.app.cache.resource(&kind.storage_prefix) else {
                 continue;
             };
 

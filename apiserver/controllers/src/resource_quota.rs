@@ -69,7 +69,7 @@ struct ResourceQuotaController {
 pub fn build(context: &Context) -> Built {
     let app = context.app.clone();
     let quotas = context.resource("", "resourcequotas")?;
-    let follow = |prefix| Some((prefix, Changes::follow(app.store.resource(prefix)?)));
+    let follow = |prefix| Some((prefix, Changes::follow(app.cache.resource(prefix)?)));
     let changes = SHRINKING.into_iter().filter_map(follow).collect();
 
     let queue = Queue::new("resource_quota_primary");
@@ -92,7 +92,7 @@ pub fn build(context: &Context) -> Built {
 /// Adds the quotas of a namespace in which the usage of any resource may have fallen.
 fn watch_usage(app: &App, queue: Queue, quotas: Resource) {
     let features = app.features();
-    app.store.add_event_handlers(move |resource| {
+    app.cache.add_event_handlers(move |resource| {
         let prefix = resource.spec().prefix.clone();
         // Events are deleted constantly, and quota ignores them.
         if !resource.spec().namespaced || prefix == "/registry/core/events/" {
@@ -166,7 +166,7 @@ impl ResourceQuotaController {
     /// Upstream: `syncResourceQuota`.
     async fn sync(&self, object: &Object, recount: bool, tallies: &mut Tallies) -> Outcome {
         // Other caches may lag behind the quota cache.
-        if !self.app.store.wait_for_revision(object.revision(), caches::deadline()).await {
+        if !self.app.cache.wait_for_revision(object.revision(), caches::deadline()).await {
             return Err(ControllerError::StaleCache);
         }
 
@@ -212,7 +212,7 @@ impl ResourceQuotaController {
     /// The count may include an object whose charge had not reached `quota`, and so hide a deletion. No write will
     /// conflict with that charge, and its event queues nothing.
     fn confirm_unchanged(&self, quota: &Object) -> Outcome {
-        self.app.store.wait_for_batch();
+        self.app.cache.wait_for_batch();
         let current = self.quotas.view()?.get_key(quota.key());
         if current.is_some_and(|current| current.revision() != quota.revision()) {
             return Ok(Action::RecheckAfter(RECHECK_DELAY));

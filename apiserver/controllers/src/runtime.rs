@@ -22,7 +22,7 @@ use futures_util::{FutureExt, StreamExt};
 use kuorum_apiserver_overload::cpu_isolation::checkpoint;
 use kuorum_apiserver_state::app::App;
 use kuorum_apiserver_state::tasks::panic_message;
-use kuorum_cache::Store;
+use kuorum_cache::Cache;
 use kuorum_schema::bug;
 
 use crate::error::ControllerError;
@@ -88,37 +88,37 @@ impl Runner {
     /// is closed or reloads. The future can be dropped, and `run` called again.
     pub async fn run(&self, app: &App) {
         app.work_queues.register(self.queue.status());
-        app.drain.run_until_cancelled(self.run_while_intact(&app.store)).await;
+        app.drain.run_until_cancelled(self.run_while_intact(&app.cache)).await;
     }
 
     /// Like [`Runner::run`] without pauses, for a controller that has no watches and reads no index.
     pub async fn run_even_if_closed(&self, app: &App) {
         app.work_queues.register(self.queue.status());
-        app.drain.run_until_cancelled(self.run_queue(&app.store)).await;
+        app.drain.run_until_cancelled(self.run_queue(&app.cache)).await;
     }
 
-    async fn run_while_intact(&self, store: &Store) {
+    async fn run_while_intact(&self, cache: &Cache) {
         loop {
             // The count is read first, so that it tells of any unload that the check has missed.
-            let unload_count = store.unload_count();
-            if store.is_intact() {
-                store.until_unload(unload_count, self.run_queue(store)).await;
+            let unload_count = cache.unload_count();
+            if cache.is_intact() {
+                cache.until_unload(unload_count, self.run_queue(cache)).await;
             } else {
-                store.wait_for_residence(|| store.is_intact()).await;
+                cache.wait_for_residence(|| cache.is_intact()).await;
             }
         }
     }
 
-    async fn run_queue(&self, store: &Store) {
+    async fn run_queue(&self, cache: &Cache) {
         let _open = self.queue.open();
         self.controller.start(&self.queue).await;
-        tokio::join!(self.controller.follow(&self.queue), self.dispatch(store));
+        tokio::join!(self.controller.follow(&self.queue), self.dispatch(cache));
     }
 
-    async fn dispatch(&self, store: &Store) {
+    async fn dispatch(&self, cache: &Cache) {
         let mut attempts = FuturesUnordered::new();
         loop {
-            let has_room = attempts.len() < ATTEMPTS_WHEN_TIGHT || !store.is_tight();
+            let has_room = attempts.len() < ATTEMPTS_WHEN_TIGHT || !cache.is_tight();
             tokio::select! {
                 biased;
                 key = self.queue.next(), if has_room => attempts.push(self.attempt(key)),

@@ -167,7 +167,7 @@ impl StorageVersionMigrator {
     /// the generation in the mark.
     async fn begin(&self, migration: &mut Value) -> Result<(), ControllerError> {
         crd::mark_running(&self.client, Migration::of(migration)).await?;
-        let checkpoint = self.app.store.fence(caches::deadline()).await?;
+        let checkpoint = self.app.cache.fence(caches::deadline()).await?;
         Migration::of_mut(migration)
             .status_mut()
             .or_insert()

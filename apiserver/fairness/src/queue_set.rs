@@ -11,10 +11,10 @@
 //!
 //! Differences from kube-apiserver: a full queue always rejects (upstream does not while another queue's head is
 //! waiting for seats, which lets queues grow without bound), a canceled request triggers the next dispatch immediately,
-//! and requests of light flows may overtake by using [`reserve`] seats.
+//! and requests of light flows may overtake by using [`spare`] seats.
 
 mod queue;
-mod reserve;
+mod spare;
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -28,7 +28,7 @@ use crate::seat_seconds::SeatSeconds;
 use crate::spec::LimitResponse;
 use crate::work::{SERVICE_ESTIMATE, Work};
 use queue::{Queue, Queues};
-use reserve::Reserve;
+use spare::SpareSeats;
 
 /// Tasks to wake after all locks have been released.
 pub type WakeList = SmallVec<Waker, 4>;
@@ -73,8 +73,8 @@ struct Entry<D> {
     flow: u64,
     /// The seats that the request adds to its flow's demand.
     demand: u32,
-    /// Whether the request's seats come from the reserve.
-    reserved: bool,
+    /// Whether the request's seats come from the spare ones.
+    is_spare: bool,
     work: Work,
     arrived: Nanos,
     started: Nanos,
@@ -106,7 +106,7 @@ pub struct QueueSet<D> {
     response: LimitResponse,
     seats_max: u32,
     queues: Queues,
-    reserve: Reserve,
+    spare: SpareSeats,
     entries: Vec<Option<Entry<D>>>,
     free: Vec<u32>,
     lingering: BinaryHeap<Reverse<Lingering>>,
@@ -133,7 +133,7 @@ impl<D> QueueSet<D> {
             response,
             seats_max,
             queues: Queues::new(queue_count(&response)),
-            reserve: Reserve::default(),
+            spare: SpareSeats::default(),
             entries: Vec::new(),
             free: Vec::new(),
             lingering: BinaryHeap::new(),
@@ -182,7 +182,7 @@ impl<D> QueueSet<D> {
             queue,
             flow: hash,
             demand: work.seats_max(),
-            reserved: false,
+            is_spare: false,
             work,
             arrived: now,
             started: now,
@@ -196,7 +196,7 @@ impl<D> QueueSet<D> {
             None => self.start_request(now, key),
             Some(index) => {
                 self.queues.push(index, key, &work, self.r);
-                self.reserve.arrive(now, hash, work.seats_max());
+                self.spare.arrive(now, hash, work.seats_max());
                 self.waiting += 1;
                 self.seats_waiting += u64::from(work.seats_max());
                 self.dispatch(now, woken);
@@ -232,10 +232,10 @@ impl<D> QueueSet<D> {
         let entry = self.entries.get_mut(key.0 as usize)?.take()?;
         self.free.push(key.0);
         if entry.queue.is_some() {
-            self.reserve.leave(entry.flow, entry.demand);
+            self.spare.leave(entry.flow, entry.demand);
         }
-        if entry.reserved {
-            self.reserve.in_use -= u64::from(entry.demand);
+        if entry.is_spare {
+            self.spare.in_use -= u64::from(entry.demand);
         }
 
         let outcome = match entry.state {
@@ -390,25 +390,25 @@ impl<D> QueueSet<D> {
         }
     }
 
-    /// Returns the request to dispatch next, with its queue and whether it uses reserved seats.
+    /// Returns the request to dispatch next, with its queue and whether it uses spare seats.
     fn select_next(&self, now: Nanos) -> Option<(u32, RequestKey, bool)> {
         let (index, key) = self.queues.next(|key| Some(self.entry(key)?.work.total()))?;
         let seats = self.entry(key)?.demand;
-        let reserve = self.reserve.size(now, self.seats_max);
-        let unreserved = u64::from(self.seats_max) - reserve;
+        let spare = self.spare.size(now, self.seats_max);
+        let ordinary = u64::from(self.seats_max) - spare;
 
-        // A request that also needs the reserved seats would starve if others could overtake it.
-        let is_wide = u64::from(seats) > unreserved;
-        let fits = self.seats_in_use.saturating_sub(self.reserve.in_use) + u64::from(seats) <= unreserved;
+        // A request that also needs the spare seats would starve if others could overtake it.
+        let is_wide = u64::from(seats) > ordinary;
+        let fits = self.seats_in_use.saturating_sub(self.spare.in_use) + u64::from(seats) <= ordinary;
         if (fits || is_wide) && self.can_accommodate(seats) {
             return Some((index, key, false));
         }
-        if is_wide || reserve == 0 {
+        if is_wide || spare == 0 {
             return None;
         }
 
         let may_overtake = |entry: &&Entry<D>| {
-            self.reserve.admits(reserve, entry.flow, entry.demand) && self.can_accommodate(entry.demand)
+            self.spare.admits(spare, entry.flow, entry.demand) && self.can_accommodate(entry.demand)
         };
         let (index, key) = self
             .queues
@@ -419,15 +419,15 @@ impl<D> QueueSet<D> {
     /// Dispatches as many queued requests as the free seats allow. Upstream: `dispatchAsMuchAsPossibleLocked`.
     fn dispatch(&mut self, now: Nanos, woken: &mut WakeList) {
         while self.waiting > 0 && self.seats_in_use < u64::from(self.seats_max) {
-            let Some((index, key, reserved)) = self.select_next(now) else {
+            let Some((index, key, is_spare)) = self.select_next(now) else {
                 return;
             };
             let Some(entry) = self.entry_mut(key) else { return };
-            entry.reserved = reserved;
+            entry.is_spare = is_spare;
 
             let work = entry.work;
-            if reserved {
-                self.reserve.in_use += u64::from(work.seats_max());
+            if is_spare {
+                self.spare.in_use += u64::from(work.seats_max());
             }
 
             self.queues.mark_served(index);

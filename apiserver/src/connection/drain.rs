@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use kuorum_apiserver_http::watch_drain::WatchDrain;
-use kuorum_cache::Store;
+use kuorum_cache::Cache;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -158,13 +158,13 @@ impl Connections {
 
     /// Drains all connections at once whenever the front-end closes. If only some watches of a controller ended, it would
     /// compare what the others still tell it with outdated objects.
-    pub fn drain_when_closed(&self, store: Store) -> impl Future<Output = Infallible> + use<> {
+    pub fn drain_when_closed(&self, cache: Cache) -> impl Future<Output = Infallible> + use<> {
         let open = self.open.clone();
         async move {
             loop {
-                store.wait_for_residence(|| store.is_closed()).await;
+                cache.wait_for_residence(|| cache.is_closed()).await;
                 drain_in_steps(&open, Duration::ZERO).await;
-                store.wait_for_residence(|| !store.is_closed()).await;
+                cache.wait_for_residence(|| !cache.is_closed()).await;
             }
         }
     }

@@ -73,7 +73,7 @@ impl Handshakes {
     async fn sign(self: &Arc<Self>, start: StartHandshake<TcpStream>, client: IpAddr) -> Option<Accept<TcpStream>> {
         let mut class_turn = self.by_class.enqueue(&self.class(client, &start), 1, Urgency::Normal)?;
         if class_turn.granted().now_or_never().is_none() {
-            // Waiting handshakes must not evict the connections that have completed theirs.
+            // Waiting handshakes must not displace the connections that have completed theirs.
             if self.by_class.waiting() + self.by_address.waiting() > UNAUTHENTICATED.capacity() / 4 * 3 {
                 return None;
             }

@@ -28,7 +28,7 @@ pub struct ConnectionLimit {
 
 #[derive(Default)]
 struct Connections {
-    /// By source address, oldest first. Dropping a sender evicts its connection.
+    /// By source address, oldest first. Dropping a sender displaces its connection.
     by_address: HashMap<IpAddr, BTreeMap<u64, oneshot::Sender<()>>>,
     count: usize,
     next_id: u64,
@@ -39,7 +39,7 @@ pub struct Slot<'a> {
     limit: &'a ConnectionLimit,
     address: IpAddr,
     id: u64,
-    evicted: oneshot::Receiver<()>,
+    displaced: oneshot::Receiver<()>,
 }
 
 impl ConnectionLimit {
@@ -51,23 +51,23 @@ impl ConnectionLimit {
         self.capacity
     }
 
-    /// Registers a new connection, evicting another if the limit is reached.
+    /// Registers a new connection, displacing another if the limit is reached.
     pub fn admit(&self, address: IpAddr) -> Slot<'_> {
         let mut connections = self.connections.lock();
         if connections.count >= self.capacity {
-            connections.evict();
+            connections.displace();
         }
 
-        let (sender, evicted) = oneshot::channel();
+        let (sender, displaced) = oneshot::channel();
         let id = connections.next_id;
         connections.next_id += 1;
         connections.insert(address, id, sender);
-        Slot { limit: self, address, id, evicted }
+        Slot { limit: self, address, id, displaced }
     }
 }
 
 impl Connections {
-    fn evict(&mut self) {
+    fn displace(&mut self) {
         let oldest = self
             .by_address
             .iter()
@@ -95,7 +95,7 @@ impl Connections {
 }
 
 impl Slot<'_> {
-    /// Counts the connection for another address. It keeps its age, and an evicted one stays evicted.
+    /// Counts the connection for another address. It keeps its age, and an displaced one stays displaced.
     pub fn transfer(&mut self, address: IpAddr) {
         let mut connections = self.limit.connections.lock();
         if let Some(sender) = connections.remove(self.address, self.id) {
@@ -105,8 +105,8 @@ impl Slot<'_> {
     }
 
     /// Resolves when the connection must close to make room.
-    pub async fn evicted(&mut self) {
-        let _ = (&mut self.evicted).await;
+    pub async fn displaced(&mut self) {
+        let _ = (&mut self.displaced).await;
     }
 }
 
@@ -130,8 +130,8 @@ mod tests {
             slot.transfer(IpAddr::from([192, 0, 2, host]));
             slot
         });
-        let evicted = slots.each_mut().map(|slot| slot.evicted().now_or_never().is_some());
-        assert_eq!(evicted, [false, true, true, false, false]);
+        let displaced = slots.each_mut().map(|slot| slot.displaced().now_or_never().is_some());
+        assert_eq!(displaced, [false, true, true, false, false]);
 
         drop(slots);
         assert!(limit.connections.lock().by_address.is_empty());
@@ -141,13 +141,13 @@ mod tests {
     fn the_busiest_address_loses_its_oldest_connection() {
         let limit = ConnectionLimit::new(3);
         let mut slots = [1, 2, 2, 2, 3, 4].map(|host| limit.admit(IpAddr::from([192, 0, 2, host])));
-        let evicted = slots.each_mut().map(|slot| slot.evicted().now_or_never().is_some());
-        assert_eq!(evicted, [true, true, true, false, false, false]);
+        let displaced = slots.each_mut().map(|slot| slot.displaced().now_or_never().is_some());
+        assert_eq!(displaced, [true, true, true, false, false, false]);
         drop(slots);
 
         let mut slots = [1, 2, 2, 2, 2].map(|host| limit.admit(IpAddr::from([192, 0, 2, host])));
-        let evicted = slots.each_mut().map(|slot| slot.evicted().now_or_never().is_some());
-        assert_eq!(evicted, [false, true, true, false, false]);
+        let displaced = slots.each_mut().map(|slot| slot.displaced().now_or_never().is_some());
+        assert_eq!(displaced, [false, true, true, false, false]);
         drop(slots);
         let connections = limit.connections.lock();
         assert_eq!((connections.count, connections.by_address.len()), (0, 0));

@@ -24,7 +24,7 @@ impl Leases {
     /// A component that has no Lease is not expected to run.
     pub fn lapsed(&mut self, app: &App) -> Vec<Problem> {
         let leases = app.resource_named("coordination.k8s.io", "v1", "leases").ok();
-        let sees_renewals = app.store.available() && !app.store.is_closed() && !app.config.is_read_only();
+        let sees_renewals = app.cache.available() && !app.cache.is_closed() && !app.config.is_read_only();
         let view = match leases.as_ref().map(|(_, leases)| leases.view()) {
             Some(Ok(view)) if sees_renewals => view,
             _ => {

@@ -18,8 +18,8 @@ pub fn data(app: &App) -> Vec<Problem> {
     let lacking = Vec::from_iter(app.diagnostics.lacking_keys.lock().iter().map(lacking_key));
 
     let no_leader = "no leader answers it, so it refuses writes and consistent reads";
-    let store = (!app.store.available()).then(|| problem_of(&Cause::Store, no_leader));
-    store.into_iter().chain(unreadable).chain(lacking).collect()
+    let cache = (!app.cache.available()).then(|| problem_of(&Cause::Store, no_leader));
+    cache.into_iter().chain(unreadable).chain(lacking).collect()
 }
 
 /// The cache may still serve these objects, but the next start of this front-end would lose them.

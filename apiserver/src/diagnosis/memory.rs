@@ -34,7 +34,7 @@ pub struct Usage {
 impl Usage {
     /// Never waits, because the member's scan can take longer than a tick.
     pub fn current(&mut self, app: &App) -> Option<&UsageReport> {
-        if !app.store.is_closed() {
+        if !app.cache.is_closed() {
             *self = Usage::default();
             return None;
         }
@@ -46,9 +46,9 @@ impl Usage {
                 Err(error) => tracing::debug!(error, "no member has told what fills the store"),
             }
         }
-        let store = app.store.clone();
+        let cache = app.cache.clone();
         self.request
-            .get_or_insert_with(|| AbortOnDropHandle::new(tokio::spawn(async move { store.usage().await })));
+            .get_or_insert_with(|| AbortOnDropHandle::new(tokio::spawn(async move { cache.usage().await })));
         self.report.as_ref()
     }
 }
@@ -60,10 +60,10 @@ pub fn problems(app: &App, usage: Option<&UsageReport>) -> Vec<Problem> {
         .filter_map(|kind| Some((kind.clone(), app.resource(kind).ok()?)))
         .collect();
 
-    if app.store.is_closed() {
+    if app.cache.is_closed() {
         return closed(app, &resources, usage);
     }
-    let refusals = app.store.refusals().into_iter().map(|refusal| refused(app, &refusal));
+    let refusals = app.cache.refusals().into_iter().map(|refusal| refused(app, &refusal));
     refusals.chain(shortage(app, &resources)).collect()
 }
 
@@ -73,7 +73,7 @@ fn limit_problem(subject: impl Into<String>, detail: String) -> Problem {
 
 /// Returns the kinds that have not fit since the front-end was last open.
 pub fn too_large(app: &App) -> Vec<Arc<Kind>> {
-    let prefixes = app.store.too_large();
+    let prefixes = app.cache.too_large();
     let served = app.kinds.load();
     let kinds = served.registry.stored();
     kinds.filter(|kind| prefixes.contains(&kind.storage_prefix)).cloned().collect()
@@ -170,7 +170,7 @@ fn shortage(app: &App, resources: &Resources) -> Option<Problem> {
     let evicted = resources.iter().filter(|(_, resource)| is_evicted(resource));
     let evicted: Vec<String> = evicted.take(NAMES_MAX).map(|(kind, _)| kind.qualified_resource()).collect();
 
-    if evicted.is_empty() && !app.store.is_tight() {
+    if evicted.is_empty() && !app.cache.is_tight() {
         return None;
     }
 

@@ -25,7 +25,7 @@ pub async fn clients(request: Request) -> Result<HandlerResponse, ApiError> {
     }
 
     let app = request.app.clone();
-    let members = app.store.members_with_reports().await;
+    let members = app.cache.members_with_reports().await;
     let render = move || diagnosis::overview(&app, &members).to_json(Window::Minute, Dimension::Cpu, usize::MAX);
     let overview = tokio::task::spawn_blocking(render).await.map_err(ApiError::internal)?;
     Ok(HandlerResponse(respond::with_bytes(StatusCode::OK, overview.to_string(), "application/json")))
@@ -98,7 +98,7 @@ pub async fn evict_caches(request: Request) -> HandlerResponse {
     }
 
     tracing::warn!(user = ?request.user.name, "evicting the caches on request");
-    request.app.store.evict_all().await;
+    request.app.cache.evict_all().await;
     HandlerResponse(respond::text(StatusCode::OK, "evicted\n"))
 }
 

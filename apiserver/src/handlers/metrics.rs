@@ -23,7 +23,7 @@ const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8; escaping=u
 /// Renders the metrics in the Prometheus text format.
 pub async fn scrape(request: Request) -> HandlerResponse {
     let app = &request.app;
-    let (store_bytes, problems) = tokio::join!(app.store.size_bytes(), count_problems(app));
+    let (store_bytes, problems) = tokio::join!(app.cache.size_bytes(), count_problems(app));
 
     // This runs outside `sample`, because a resource cache that is opened here must register its series in the global
     // recorder.
@@ -63,7 +63,7 @@ pub async fn scrape(request: Request) -> HandlerResponse {
 async fn count_problems(app: &Arc<App>) -> Option<ProblemCounts> {
     let mut counted = app.diagnostics.problem_counts.lock().await;
     if counted.as_ref().is_none_or(|(at, _)| at.elapsed() >= TICK) {
-        let members = app.store.members_with_reports().await;
+        let members = app.cache.members_with_reports().await;
         let app = app.clone();
         let counts = tokio::task::spawn_blocking(move || diagnosis::overview(&app, &members).problem_counts());
         *counted = counts.await.ok().map(|counts| (Instant::now(), counts));
@@ -106,8 +106,8 @@ fn record_release(features: Features) {
 
 /// Records what the caches hold, and what lists and watches pin beyond that.
 fn record_memory(app: &App) {
-    let usage = app.store.memory_usage();
-    let shares = app.store.memory_shares();
+    let usage = app.cache.memory_usage();
+    let shares = app.cache.memory_shares();
     for (part, bytes, budget) in
         [("objects", usage.objects, shares.objects()), ("history", usage.recent_events, shares.recent_events())]
     {
@@ -119,10 +119,10 @@ fn record_memory(app: &App) {
     gauge!("kuorum_heap_budget_bytes").set((shares.heap_when_full() - shares.reserve()) as f64);
     record_shortage(app);
 
-    let pinned = app.store.pinned();
+    let pinned = app.cache.pinned();
     gauge!("kuorum_pinned_bytes").set(pinned.bytes as f64);
     gauge!("kuorum_pinned_budget_bytes").set(pinned.budget_bytes as f64);
-    counter!("kuorum_pinned_evictions_total").absolute(pinned.evictions);
+    counter!("kuorum_pinned_evictions_total").absolute(pinned.aborts);
 }
 
 /// Names what has closed this front-end, and who may not grow.
@@ -132,7 +132,7 @@ fn record_shortage(app: &App) {
         gauge!("kuorum_unloaded_resource", &labels).set(1.0);
     }
 
-    for refusal in app.store.refusals() {
+    for refusal in app.cache.refusals() {
         let (kind, name) = refusal.occupant.kind_and_name();
         let limit = if refusal.limit == Limit::Memory { "memory" } else { "quota" };
         gauge!("kuorum_growth_refused", "kind" => kind, "name" => name, "limit" => limit).set(1.0);

@@ -24,7 +24,7 @@ pub async fn serve(request: Request) -> Result<HandlerResponse, ApiError> {
             respond::with_bytes(StatusCode::OK, state::gather(&request).await?.to_string(), "application/json")
         }
         "/ui/usage" => {
-            respond::with_bytes(StatusCode::OK, usage::gather(&request.app.store).await.to_string(), "application/json")
+            respond::with_bytes(StatusCode::OK, usage::gather(&request.app.cache).await.to_string(), "application/json")
         }
         _ => respond::page_not_found(),
     };

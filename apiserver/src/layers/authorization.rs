@@ -36,5 +36,5 @@ fn is_early_probe(request: &Request) -> bool {
     if info.verb != Verb::Get || !health::PATHS.contains(&info.path) {
         return false;
     }
-    !app.bootstrapped.load(Ordering::Acquire) || app.store.is_closed() || app.authorization.has_unreadable_source("")
+    !app.bootstrapped.load(Ordering::Acquire) || app.cache.is_closed() || app.authorization.has_unreadable_source("")
 }

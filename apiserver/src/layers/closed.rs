@@ -21,7 +21,7 @@ pub struct Closed<N>(pub N);
 impl<N: Stage<Request>> Stage<Request> for Closed<N> {
     async fn run(&self, request: &Request, payload: Payload) -> StageResult {
         let app = &request.app;
-        let outcome = if !app.store.is_closed() || is_served(request) {
+        let outcome = if !app.cache.is_closed() || is_served(request) {
             self.0.run(request, payload).await
         } else {
             request.mark_terminated();
@@ -32,7 +32,7 @@ impl<N: Stage<Request>> Stage<Request> for Closed<N> {
         if outcome
             .as_ref()
             .is_err_and(|error| error.code() == StatusCode::TOO_MANY_REQUESTS)
-            && app.store.is_closed()
+            && app.cache.is_closed()
         {
             request.add_response_header(CONNECTION, HeaderValue::from_static("close"));
         }

@@ -25,13 +25,13 @@ pub struct MemoryPause<N>(pub N);
 
 impl<N: Stage<Request>> Stage<Request> for MemoryPause<N> {
     async fn run(&self, request: &Request, payload: Payload) -> StageResult {
-        let store = &request.app.store;
+        let cache = &request.app.cache;
         // A watch keeps its memory, so to delay it would not help.
-        if request.info().verb == Verb::Watch && store.is_overfull() && request.priority() <= Priority::Workload {
+        if request.info().verb == Verb::Watch && cache.is_overfull() && request.priority() <= Priority::Workload {
             request.mark_terminated();
             return Err(ApiError::too_many_requests(Limit::Memory, "this front-end has no memory for more watches", 1));
         }
-        if store.is_about_to_close() && !is_urgent(request) {
+        if cache.is_about_to_close() && !is_urgent(request) {
             Box::pin(pause(request)).await;
         }
         self.0.run(request, payload).await
@@ -46,7 +46,7 @@ fn is_urgent(request: &Request) -> bool {
 async fn pause(request: &Request) {
     let _step = Step::Queue(Limit::Memory).begin();
     let end = request.deadline.min(Instant::now() + PAUSE_MAX);
-    while request.app.store.is_about_to_close() && Instant::now() < end {
+    while request.app.cache.is_about_to_close() && Instant::now() < end {
         sleep(POLL_INTERVAL).await;
     }
 }

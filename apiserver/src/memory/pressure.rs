@@ -30,16 +30,16 @@ pub async fn relieve_pressure(app: Arc<App>) {
 }
 
 async fn watch_heap(app: &App, shortage: &Notify) {
-    let mut pool_quarter = app.store.memory_shares().transient();
+    let mut pool_quarter = app.cache.memory_shares().transient();
     loop {
-        let shares = app.store.memory_shares();
-        let heap = app.store.measure_heap();
+        let shares = app.cache.memory_shares();
+        let heap = app.cache.measure_heap();
         if heap > shares.heap_for_eviction() {
             shortage.notify_waiters();
         }
 
         // The room that an unloaded resource has left is not free, because that resource must return first.
-        let has_room = heap < shares.heap_for_return() && app.store.is_intact();
+        let has_room = heap < shares.heap_for_return() && app.cache.is_intact();
         if has_room && kuorum_cache::resume_encodings() {
             tracing::info!("memory is no longer short; caching protobuf and conversions again");
         }
@@ -49,7 +49,7 @@ async fn watch_heap(app: &App, shortage: &Notify) {
         if std::mem::replace(&mut pool_quarter, quarter) != quarter {
             app.divide_pool(quarter);
         }
-        app.store.close_if_exhausted(app.overload.bodies.held());
+        app.cache.close_if_exhausted(app.overload.bodies.held());
         if let Some(purge_above) = app.config.observability.process.purge_above {
             purge_above(shares.heap_for_eviction());
         }
@@ -63,18 +63,18 @@ async fn free_memory(app: &App, shortage: &Notify, lasting_shortage: &Notify) {
     let mut last_release: Option<Release> = None;
     loop {
         shortage.notified().await;
-        let shares = app.store.memory_shares();
-        let heap = app.store.memory_usage().heap;
+        let shares = app.cache.memory_shares();
+        let heap = app.cache.memory_usage().heap;
 
         // The compiled schemas of custom resources go first, because they can be rebuilt without the store.
         if last_release.as_mut().is_none_or(|release| release.is_due_again(heap, shares)) {
             custom::release_schemas(app);
-            app.store.release_event_indexes();
-            last_release = Some(Release { heap: app.store.measure_heap(), at: Instant::now() });
+            app.cache.release_event_indexes();
+            last_release = Some(Release { heap: app.cache.measure_heap(), at: Instant::now() });
         }
 
-        app.store.evict_until_there_is_room().await;
-        if app.store.measure_heap() > shares.heap_for_eviction() {
+        app.cache.evict_until_there_is_room().await;
+        if app.cache.measure_heap() > shares.heap_for_eviction() {
             lasting_shortage.notify_waiters();
         }
     }
@@ -86,9 +86,9 @@ async fn compact(app: &App, lasting_shortage: &Notify) {
         lasting_shortage.notified().await;
         if kuorum_cache::suspend_encodings() {
             tracing::info!("memory is short; dropping cached protobuf and conversions");
-            app.store.compact_all().await;
+            app.cache.compact_all().await;
         }
-        app.store.compact_what_is_due().await;
+        app.cache.compact_what_is_due().await;
     }
 }
 
@@ -96,7 +96,7 @@ async fn compact(app: &App, lasting_shortage: &Notify) {
 pub async fn restore_evicted(app: Arc<App>) {
     loop {
         sleep(RESTORE_INTERVAL).await;
-        app.store.restore_what_fits().await;
+        app.cache.restore_what_fits().await;
     }
 }
 

@@ -10,7 +10,7 @@ use kuorum_apiserver_access::tls::{ClientCa, TlsAcceptors};
 use kuorum_apiserver_admission::Chain;
 use kuorum_apiserver_options::{AuditOptions, Config, ConfigError};
 use kuorum_apiserver_state::audit_setup;
-use kuorum_cache::{PlainText, Store};
+use kuorum_cache::{Cache, PlainText};
 use kuorum_encryption::Reencryptor;
 
 use super::{ServeError, assemble, controllers, load_certificates, store_config};
@@ -47,8 +47,8 @@ pub fn files(config: Config) -> Result<(), ServeError> {
     }
 
     // A store connects only once it is started.
-    let store = Store::connect(kuorum_cache::Config::new(Vec::new(), PlainText));
-    let authenticator = auth::setup::authenticators(&config, &store, client_ca)?.authenticator;
-    assemble(config, store, authenticator, String::new())?.drain.cancel();
+    let cache = Cache::connect(kuorum_cache::Config::new(Vec::new(), PlainText));
+    let authenticator = auth::setup::authenticators(&config, &cache, client_ca)?.authenticator;
+    assemble(config, cache, authenticator, String::new())?.drain.cancel();
     Ok(())
 }

@@ -30,10 +30,10 @@ pub fn watch_files(tasks: &Background, certificates: Arc<Certificates>) {
     }
 
     if let Some(keys) = app.encryption.get() {
-        let store = app.store.clone();
+        let cache = app.cache.clone();
         tasks.spawn_blocking("encryption-keys", keys, Encryption::run);
         tasks
-            .spawn_supervised("unreadable-values", keys, move |keys| encryption::retry_unreadable(keys, store.clone()));
+            .spawn_supervised("unreadable-values", keys, move |keys| encryption::retry_unreadable(keys, cache.clone()));
 
         let app = app.clone();
         tasks.spawn_supervised("lacking-keys", keys, move |keys| census::watch_lacking_keys(app.clone(), keys));

@@ -43,8 +43,8 @@ pub async fn wait_for_takeover(app: &App, port: &Port) -> Result<(), Stalled> {
 
     while port.has_other_listener() && !health::is_ready(app) {
         // Once the objects are loaded, their size only follows the writes.
-        let bytes = app.store.memory_usage().objects;
-        let is_loading = !app.store.ready() || app.store.next_deferred().is_some() || !app.crds.is_current();
+        let bytes = app.cache.memory_usage().objects;
+        let is_loading = !app.cache.ready() || app.cache.next_deferred().is_some() || !app.crds.is_current();
         if std::mem::replace(&mut loaded_bytes, bytes) != bytes && is_loading {
             progressed = Instant::now();
         }
@@ -71,8 +71,8 @@ pub async fn serve(app: &Arc<App>, listener: Listener, handshakes: Arc<Handshake
     // Before the initial load there are no watches, and Leases are served.
     let stale = acceptor
         .connections
-        .drain_while_stale(|| app.store.ready() && app.store.is_stale());
-    let closed = acceptor.connections.drain_when_closed(app.store.clone());
+        .drain_while_stale(|| app.cache.ready() && app.cache.is_stale());
+    let closed = acceptor.connections.drain_when_closed(app.cache.clone());
     let lacking_keys = acceptor
         .connections
         .drain_when_lacking_keys(|| missing_keys::another_reads_more(app));

@@ -33,7 +33,7 @@ pub fn resource_spec() -> ResourceSpec {
 fn resource(request: &ResourceRequest<'_>) -> Result<Resource, ApiError> {
     request
         .app
-        .store
+        .cache
         .resource(NODE_PORTS_PREFIX)
         .ok_or_else(|| ApiError::internal("node ports are not registered"))
 }

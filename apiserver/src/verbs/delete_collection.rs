@@ -85,7 +85,7 @@ pub async fn delete_collection(
     }
 
     // The deleted objects do not fit into memory, so the response reads them again, unless they are compacted.
-    if last_revision != first.revision() || first.revision() < request.app.store.compact_revision() {
+    if last_revision != first.revision() || first.revision() < request.app.cache.compact_revision() {
         return Ok(api_response::success(request, StatusCode::OK, None));
     }
     response::with_all_pages(request, query, first)
@@ -150,7 +150,7 @@ impl Deletion<'_> {
     fn has_room(&self, deleted: usize, running: usize, bytes: usize) -> bool {
         let app = self.objects.request.app;
         let has_worker = running < self.workers && (self.is_continued || running <= deleted / OBJECTS_PER_WORKER);
-        let pool_quarter = || app.store.memory_shares().pool_quarter(app.store.memory_usage().heap);
+        let pool_quarter = || app.cache.memory_shares().pool_quarter(app.cache.memory_usage().heap);
         running == 0 || (has_worker && bytes * DECODED_FACTOR <= pool_quarter())
     }
 

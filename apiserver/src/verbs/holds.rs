@@ -53,7 +53,7 @@ impl Holds {
         match &mut self.reservation {
             Reservation::Inherited => {}
             _ if bytes <= UNPINNED_BYTES_MAX => self.reservation = Reservation::Empty,
-            _ if bytes > request.app.store.memory_shares().transient().max(PAGE_BYTES) => {
+            _ if bytes > request.app.cache.memory_shares().transient().max(PAGE_BYTES) => {
                 return Err(ApiError::too_many_requests(
                     Limit::Memory,
                     "the list does not fit into memory; use a limit",
@@ -82,7 +82,7 @@ impl Holds {
     pub fn pin_deleted(&mut self, request: &ResourceRequest<'_>, bytes: usize) {
         self.pinned = match self.reservation {
             Reservation::Held(_) => None,
-            Reservation::Empty | Reservation::Inherited => Some(request.app.store.pin_bytes(bytes)),
+            Reservation::Empty | Reservation::Inherited => Some(request.app.cache.pin_bytes(bytes)),
         };
     }
 
@@ -107,7 +107,7 @@ impl Holds {
         let limits = response.extensions_mut().get_or_insert_default::<SendLimits>();
         limits.held_bytes += self.encoder_bytes + conversion::unshared_bytes(&conversions);
         if let Some(pinned) = &self.pinned {
-            limits.eviction = pinned.eviction();
+            limits.abort = pinned.abort();
         }
 
         response.body_mut().on_complete(move |_| drop((self, conversions)));

@@ -27,7 +27,7 @@ use kuorum_apiserver_state::context::ResourceRequest;
 use kuorum_apiserver_state::custom;
 use kuorum_apiserver_state::objects::version;
 use kuorum_apiserver_state::response::render::Renderer;
-use kuorum_cache::Store;
+use kuorum_cache::Cache;
 use kuorum_cache::watch::{Chunk, WatchError, WatchStart, Watcher};
 use rand::RngExt;
 use tokio::time::{Instant, Sleep, sleep_until};
@@ -56,7 +56,7 @@ pub async fn watch(request: &ResourceRequest<'_>) -> Result<Response, ApiError> 
     let resource = request.app.resource(request.kind)?;
     request.app.check_loaded(&resource)?;
     let selection = Selection::parse(request, &resource, &options)?;
-    if request.app.store.is_stale() {
+    if request.app.cache.is_stale() {
         return Err(stale_error());
     }
 
@@ -113,14 +113,14 @@ fn event_response(
     // After the end, a client that is behind still gets the queued events, as long as it keeps reading. The idle
     // timeout is long, because its progress shows only when a part of the socket's buffer has drained.
     let limits = SendLimits {
-        eviction: watcher.eviction(),
+        abort: watcher.abort(),
         idle_timeout: request.app.config.request_timeout / 2,
         ..SendLimits::until(end + GRACE_AFTER_TIMEOUT)
     };
 
     let is_streamed_list = options.allow_watch_bookmarks && options.send_initial_events == Some(true);
     let events = EventStream {
-        store: request.app.store.clone(),
+        cache: request.app.cache.clone(),
         watcher,
         transfer,
         converting,
@@ -192,14 +192,14 @@ async fn starting_point(request: &ResourceRequest<'_>, options: &ListOptions) ->
     }
 
     if options.send_initial_events == Some(false) {
-        return Ok(WatchStart::After(request.app.store.revision()));
+        return Ok(WatchStart::After(request.app.cache.revision()));
     }
     Ok(WatchStart::State)
 }
 
 /// Waits until the cache has reached `revision`.
 async fn wait_for_cache(request: &ResourceRequest<'_>, revision: u64) -> Result<(), ApiError> {
-    if revision <= request.app.store.revision() {
+    if revision <= request.app.cache.revision() {
         return Ok(());
     }
 
@@ -213,7 +213,7 @@ async fn wait_for_cache(request: &ResourceRequest<'_>, revision: u64) -> Result<
 
 /// Waits until the cache has every acknowledged write. An unavailable store gives a 429, after which clients resume.
 async fn fence(request: &ResourceRequest<'_>) -> Result<u64, ApiError> {
-    request.app.store.fence(request.deadline).await.map_err(start_error)
+    request.app.cache.fence(request.deadline).await.map_err(start_error)
 }
 
 /// Expires a resourceVersion from a restored history if the store has since been replaced by one with lower revisions.
@@ -221,7 +221,7 @@ async fn fence(request: &ResourceRequest<'_>) -> Result<u64, ApiError> {
 async fn check_same_history(request: &ResourceRequest<'_>, revision: u64) -> Result<(), ApiError> {
     // The revision may be from a restore that the cache has not seen yet, so a fence must confirm the result.
     let is_unreachable = |current| is_from_later_history(revision, current);
-    if is_unreachable(request.app.store.revision()) && is_unreachable(fence(request).await?) {
+    if is_unreachable(request.app.cache.revision()) && is_unreachable(fence(request).await?) {
         return Err(ApiError::expired(format!("resource version {revision} belongs to another history of the store")));
     }
     Ok(())
@@ -260,7 +260,7 @@ fn watch_timeout(options: &ListOptions, min_seconds: u64) -> Duration {
 
 /// The encoded event stream of one watch.
 struct EventStream {
-    store: Store,
+    cache: Cache,
     watcher: Watcher,
     /// The seats and the turn that the watch holds until its initial events are sent.
     transfer: Option<Transfer>,
@@ -353,7 +353,7 @@ impl EventStream {
     /// Returns a bookmark, if the client allows them, no event is pending, and the caches are not stale.
     fn bookmark(&mut self) -> Option<Bytes> {
         let revision = self.watcher.synced_revision()?;
-        if self.bookmarks.is_none() || self.store.is_stale() {
+        if self.bookmarks.is_none() || self.cache.is_stale() {
             return None;
         }
         Some(self.encode_bookmark(revision, Bookmark::Progress))

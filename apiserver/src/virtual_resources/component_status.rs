@@ -84,7 +84,7 @@ pub async fn respond(request: &ResourceRequest<'_>, verb: Verb) -> Result<Respon
 /// Probes a component. Returns `None` for an unknown name.
 async fn probe_component(request: &ResourceRequest<'_>, name: &str) -> Option<Value> {
     let result = if name == STORE {
-        if request.app.store.ready() {
+        if request.app.cache.ready() {
             Ok("ok".to_owned())
         } else {
             Err("not ready".to_owned())

@@ -207,7 +207,7 @@ impl<'a> Draft<'a> {
         // The new transaction is built from the caches, so they must show the change that has caused the conflict. A
         // deleted key has no revision to wait for.
         let has_caught_up = match current {
-            Some(current) => request.app.store.wait_for_revision(current.revision(), request.deadline).await,
+            Some(current) => request.app.cache.wait_for_revision(current.revision(), request.deadline).await,
             None => false,
         };
         if !has_caught_up {

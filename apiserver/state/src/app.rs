@@ -37,7 +37,7 @@ use kuorum_apiserver_overload::cpu_isolation::Executor;
 use kuorum_apiserver_telemetry::monitoring::MetricsFilter;
 use kuorum_apiserver_telemetry::traces::Tracer;
 use kuorum_audit::Auditor;
-use kuorum_cache::{Field, MemoryShares, Resource, ResourceSpec, Store};
+use kuorum_cache::{Cache, Field, MemoryShares, Resource, ResourceSpec};
 use kuorum_discovery::Documents;
 use kuorum_encryption::Encryption;
 use kuorum_kinds::descriptor::Scope;
@@ -79,7 +79,7 @@ pub trait HandlerChain: Send + Sync {
 pub struct App {
     pub config: Config,
     /// The store client and cache: transactions, fences, snapshots and watches.
-    pub store: Store,
+    pub cache: Cache,
     /// The served kinds and their discovery documents, swapped atomically.
     pub kinds: ArcSwap<ServedKinds>,
     /// Tracks which CRD changes have been applied to `kinds`.
@@ -167,35 +167,35 @@ impl ServedKinds {
 }
 
 impl App {
-    /// Registers the built-in kinds with the store's cache. Call before [`Store::start`], and run [`release::run`]
+    /// Registers the built-in kinds with the store's cache. Call before [`Cache::start`], and run [`release::run`]
     /// after it.
     ///
     /// Kinds that are turned off are cached too. One load then serves any release, and what is stored stays in force
     /// for authorizers and admission plugins.
     pub fn new(
         config: Config,
-        store: Store,
+        cache: Cache,
         authenticator: Authenticator,
         external_address: String,
         handler_chain: Box<dyn HandlerChain>,
     ) -> Result<Arc<Self>, AppError> {
         let kinds = ServedKinds::built_in(&config, config.emulated_version.unwrap_or(Release::LATEST))?;
         let registry = &kinds.registry;
-        store.defer(loading::DEFERRED);
-        store.register(release::resource_spec());
+        cache.defer(loading::DEFERRED);
+        cache.register(release::resource_spec());
         for kind in registry.all_built_in_stored() {
-            caching::register(&store, &config, kind).encode_eagerly(&kind.schema);
+            caching::register(&cache, &config, kind).encode_eagerly(&kind.schema);
         }
 
         let mut authorization = Authorization::from_config(&config)?;
         authorization.observe(|group, plural| {
             let mut kinds = registry.all_built_in_stored();
             let kind = kinds.find(|kind| kind.descriptor.group == group && kind.descriptor.plural == plural)?;
-            store.resource(&kind.storage_prefix)
+            cache.resource(&kind.storage_prefix)
         });
 
         let crds = registry.known_resource("apiextensions.k8s.io", "v1", "customresourcedefinitions");
-        let crds = crds.map(|kind| CrdTracker::observe(&store.register(resource_spec(kind))));
+        let crds = crds.map(|kind| CrdTracker::observe(&cache.register(resource_spec(kind))));
         let extensions = Arc::<Extensions>::default();
 
         // A copy of a cluster cannot reach extension API servers, and clients fail on groups that are unavailable.
@@ -203,19 +203,19 @@ impl App {
         if !config.is_read_only()
             && let Some(kind) = api_services
         {
-            store.register(resource_spec(kind)).observe(extensions.clone());
+            cache.register(resource_spec(kind)).observe(extensions.clone());
         }
 
         let identity_leases = Arc::<IdentityLeases>::default();
         if let Some(kind) = registry.known_resource("coordination.k8s.io", "v1", "leases") {
-            store.register(resource_spec(kind)).observe(identity_leases.clone());
+            cache.register(resource_spec(kind)).observe(identity_leases.clone());
         }
 
         let built_in = |group, plural| {
             let kind = registry
                 .known_resource(group, "v1", plural)
                 .ok_or(AppError::MissingResource(plural))?;
-            Ok::<_, AppError>(store.register(resource_spec(kind)))
+            Ok::<_, AppError>(cache.register(resource_spec(kind)))
         };
         let classes = Classes {
             priority: Defaults::new(built_in("scheduling.k8s.io", "priorityclasses")?, PRIORITY_MARKER),
@@ -268,7 +268,7 @@ impl App {
             shares_port: AtomicBool::new(false),
             shutdown: CancellationToken::new(),
             drain: CancellationToken::new(),
-            store,
+            cache,
             config,
         }))
     }
@@ -326,7 +326,7 @@ impl App {
 
     /// Returns the cache of a kind, whether it is loaded or not. Some resources may not be cached: see [`caching`].
     pub fn resource(&self, kind: &Kind) -> Result<Resource, ApiError> {
-        self.store
+        self.cache
             .resource(&kind.storage_prefix)
             .ok_or_else(|| ApiError::internal(format!("{} is not stored", kind.qualified_resource())))
     }
@@ -343,14 +343,14 @@ impl App {
 
     /// Divides the memory between the caches, the request bodies and the responses.
     pub fn set_memory(&self, shares: MemoryShares) {
-        self.store.set_memory(shares);
-        self.divide_pool(shares.pool_quarter(self.store.memory_usage().heap));
+        self.cache.set_memory(shares);
+        self.divide_pool(shares.pool_quarter(self.cache.memory_usage().heap));
     }
 
     /// Limits the memory of requests and responses. See [`MemoryShares::pool_quarter`].
     pub fn divide_pool(&self, quarter: usize) {
         self.overload.bodies.set_pool(quarter);
-        self.store.limit_pins(quarter);
+        self.cache.limit_pins(quarter);
         self.deliveries.set_limit(quarter / 2);
     }
 

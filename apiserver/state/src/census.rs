@@ -35,7 +35,7 @@ impl Scope {
     fn includes(&self, app: &App, prefix: &str) -> bool {
         resource_name(prefix).is_some_and(|name| match self {
             Scope::All => true,
-            Scope::Unregistered => app.store.resource(prefix).is_none(),
+            Scope::Unregistered => app.cache.resource(prefix).is_none(),
             Scope::Named(names) => names.contains(&name),
         })
     }
@@ -74,7 +74,7 @@ pub async fn watch_lacking_keys(app: Arc<App>, encryption: Arc<Encryption>) {
     let mut losses = encryption.losses();
     let mut losses_checked = 0;
     let mut scope = Scope::Unregistered;
-    app.store.wait_ready().await;
+    app.cache.wait_ready().await;
 
     loop {
         let losses_now = *losses.borrow_and_update();
@@ -116,7 +116,7 @@ async fn unreadable(app: &App, scope: &Scope) -> Result<Vec<Count>, StoreError> 
 /// Returns the key at which the next batch begins.
 async fn count_batch(app: &App, scope: &Scope, from: &[u8], census: &mut Census) -> Result<Option<Bytes>, StoreError> {
     let deadline = Instant::now() + BATCH_TIMEOUT;
-    let batch = app.store.scan(from, |prefix| scope.includes(app, prefix), deadline).await?;
+    let batch = app.cache.scan(from, |prefix| scope.includes(app, prefix), deadline).await?;
 
     let encryption = app.encryption.get().map(Arc::as_ref);
     for stored in &batch.values {

@@ -89,7 +89,7 @@ impl ReceivedRequest {
             waits_for_backend: AtomicBool::new(false),
             may_have_committed: AtomicBool::new(false),
             conversions: Conversions::default(),
-            unload_count: app.store.unload_count(),
+            unload_count: app.cache.unload_count(),
             transfer: OnceLock::new(),
             body_memory: Mutex::default(),
             app,
@@ -118,7 +118,7 @@ impl ReceivedRequest {
     }
 
     fn has_seen_unload(&self) -> bool {
-        self.app.store.unload_count() != self.unload_count
+        self.app.cache.unload_count() != self.unload_count
     }
 
     /// Adds a header to the response, whether it is a success or an error.
@@ -229,13 +229,13 @@ impl Request {
 
         if upload.is_some() {
             let bytes = decoded_bytes(&body);
-            let store = &self.app.store;
-            if bytes > store.memory_shares().objects() {
+            let cache = &self.app.cache;
+            if bytes > cache.memory_shares().objects() {
                 return Err(ApiError::too_large("the request has too many items for this front-end's memory"));
             }
             let decoding = Box::pin(self.reserve_memory(&memory.decoded, bytes)).await?;
             // The queue admits any request that is alone.
-            if bytes > store.memory_shares().unused(store.memory_usage().heap) {
+            if bytes > cache.memory_shares().unused(cache.memory_usage().heap) {
                 return Err(ApiError::too_many_requests(
                     Limit::Memory,
                     "the data leaves too little memory for this request",

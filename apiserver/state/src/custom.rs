@@ -58,7 +58,7 @@ pub async fn catch_up(app: &App, deadline: Instant) -> Result<(), ApiError> {
 
 /// Best-effort [`catch_up`] for discovery and OpenAPI, which serve the last known state while the store has no leader.
 pub async fn try_catch_up(app: &App, deadline: Instant) {
-    if app.store.available()
+    if app.cache.available()
         && let Err(error) = catch_up(app, deadline).await
     {
         tracing::debug!(%error, "serving discovery from the last known CRDs");

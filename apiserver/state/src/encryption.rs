@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use kuorum_apiserver_options::Config;
-use kuorum_cache::{KeyTag, Store, TransformerError, ValueTransformer};
+use kuorum_cache::{Cache, KeyTag, TransformerError, ValueTransformer};
 use kuorum_encryption::{ConfigError, ENCRYPTED_PREFIX, Encryption, describe};
 
 /// Encrypts the values that the store writes and decrypts those that it reads.
@@ -59,26 +59,26 @@ impl ValueTransformer for NamingKeys {
     }
 }
 
-/// Loads the EncryptionConfiguration, if any, and installs the transformer. Must be called before [`Store::start`].
-pub async fn load(config: &Config, store: &Store) -> Result<Option<Arc<Encryption>>, ConfigError> {
+/// Loads the EncryptionConfiguration, if any, and installs the transformer. Must be called before [`Cache::start`].
+pub async fn load(config: &Config, cache: &Cache) -> Result<Option<Arc<Encryption>>, ConfigError> {
     let reload = config.serving.encryption_provider_config_automatic_reload;
     let encryption = match &config.serving.encryption_provider_config {
         Some(path) => Some(Arc::new(Encryption::load(path, reload).await?)),
         None => None,
     };
     match encryption.clone().map(Transformer) {
-        transformer if config.is_read_only() => store.set_transformer(Arc::new(NamingKeys(transformer))),
-        Some(transformer) => store.set_transformer(Arc::new(transformer)),
+        transformer if config.is_read_only() => cache.set_transformer(Arc::new(NamingKeys(transformer))),
+        Some(transformer) => cache.set_transformer(Arc::new(transformer)),
         None => {}
     }
     Ok(encryption)
 }
 
 /// Has the store try the values that it could not decrypt again, whenever a key has arrived.
-pub async fn retry_unreadable(encryption: Arc<Encryption>, store: Store) {
+pub async fn retry_unreadable(encryption: Arc<Encryption>, cache: Cache) {
     let mut changes = encryption.changes();
     loop {
-        store.retry_unreadable();
+        cache.retry_unreadable();
         if changes.changed().await.is_err() {
             return;
         }

@@ -318,7 +318,7 @@ fn etcd_key(prefix: &kuorum_cache::Prefix, kind: &Kind, namespace: &str, name: &
 /// Waits until the caches contain every write acknowledged so far.
 pub async fn fence(app: &App, deadline: tokio::time::Instant) -> Result<u64, ApiError> {
     let _step = Step::Fence.begin();
-    app.store.fence(deadline).await.map_err(store_error)
+    app.cache.fence(deadline).await.map_err(store_error)
 }
 
 /// Waits for the initial load, before which the caches would look empty. Fails after a second without a store.
@@ -328,7 +328,7 @@ pub async fn wait_loaded(request: &Request) -> Result<(), ApiError> {
     while !app.is_loaded() {
         let next_check = deadline.min(tokio::time::Instant::now() + std::time::Duration::from_secs(1));
         let timed_out = tokio::time::timeout_at(next_check, app.wait_loaded()).await.is_err();
-        if timed_out && (next_check == deadline || !app.store.available()) {
+        if timed_out && (next_check == deadline || !app.cache.available()) {
             return Err(app.not_loaded(request.priority()).into());
         }
     }

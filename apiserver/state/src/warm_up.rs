@@ -24,7 +24,7 @@ pub async fn run(app: Arc<App>) {
         let kinds: Vec<_> = app.kinds.load().registry.stored().cloned().collect();
         let is_due = |kind: &&Arc<Kind>| !done.contains(&kind.id) && (kind.custom.is_none() || kind.is_revised());
         for kind in kinds.iter().filter(is_due) {
-            if let Some(resource) = app.store.resource(&kind.storage_prefix) {
+            if let Some(resource) = app.cache.resource(&kind.storage_prefix) {
                 warm_up(kind, &resource).await;
             }
         }

@@ -72,7 +72,7 @@ async fn namespace_controller_deletes_contents_and_finalizes() {
     controllers.stop().await;
     assert!(
         server
-            .store
+            .cache
             .resource("/registry/core/configmaps/")
             .unwrap()
             .view()

@@ -35,8 +35,8 @@ pub async fn unreachable_webhook(server: &Server, phase: &str, rule: Value, cond
 pub async fn store_unreadable(server: &Server, key: &str) {
     let deadline = Instant::now() + Duration::from_secs(30);
     let put = Txn::new().put(format!("/registry/{key}"), bytes::Bytes::from_static(b"k8s:enc:aesgcm:v1:lost:data"));
-    server.store.commit(put, deadline).await.unwrap();
-    server.store.fence(deadline).await.unwrap();
+    server.cache.commit(put, deadline).await.unwrap();
+    server.cache.fence(deadline).await.unwrap();
 }
 
 fn pod(name: &str, cpu: &str) -> Value {
@@ -77,7 +77,7 @@ async fn only_namespace_lifecycle_requires_a_namespace() {
     let template = json!({"metadata": {"name": "t"}, "template": pod("t", "1")});
     lenient.post("/api/v1/namespaces/missing/podtemplates", &template).await.is(201);
 
-    let strict = Server::on_store(without_service_accounts(), lenient.store.clone());
+    let strict = Server::on_store(without_service_accounts(), lenient.cache.clone());
     let not_found = r#"namespaces "missing" not found"#;
     assert_eq!(strict.post(path, &config_map("b")).await.is(404).message(), not_found);
     assert_eq!(

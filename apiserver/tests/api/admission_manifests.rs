@@ -12,7 +12,7 @@ use kuorum_apiserver_access::tls::ClientCa;
 use kuorum_apiserver_options::Config;
 use kuorum_apiserver_telemetry::monitoring;
 use kuorum_apiserver_testing::https::{MockResponses, TestServer};
-use kuorum_cache::Store;
+use kuorum_cache::Cache;
 use kuorum_cache_testing::InMemory;
 use kuorum_schema::features::Release;
 use kuorum_schema::{Value, json};
@@ -74,11 +74,11 @@ impl Directory {
 }
 
 fn start_error(config: Config) -> String {
-    let store = Store::memory();
-    let authenticator = authenticators(&config, &store, Arc::new(ClientCa::load(None).unwrap()))
+    let cache = Cache::memory();
+    let authenticator = authenticators(&config, &cache, Arc::new(ClientCa::load(None).unwrap()))
         .unwrap()
         .authenticator;
-    assemble(config, store, authenticator, "127.0.0.1:6443".to_owned())
+    assemble(config, cache, authenticator, "127.0.0.1:6443".to_owned())
         .err()
         .expect("it started")
         .to_string()
@@ -181,8 +181,8 @@ fn mutating_policy(value: &str) -> [Value; 2] {
 async fn a_mutating_policy_changes_objects_whichever_release_the_cluster_serves() {
     join_all(Release::all().map(|release| async move {
         let directory = Directory::new("MutatingAdmissionPolicy", &mutating_policy("yes"));
-        let store = Server::with_config(emulating(release)).await.store;
-        let server = Server::on_store(Config { emulated_version: None, ..directory.config(release) }, store);
+        let cache = Server::with_config(emulating(release)).await.cache;
+        let server = Server::on_store(Config { emulated_version: None, ..directory.config(release) }, cache);
         let path = format!("{CONFIG_MAPS}?dryRun=All");
         let data = async || server.post(&path, &config_map("a")).await.is(201).json()["data"].clone();
         assert_eq!(data().await, json!({"added": "yes", "k": "v"}), "{release}");
@@ -352,7 +352,7 @@ async fn the_gate_allows_manifests_and_reserves_their_names() {
                 .contains("are reserved")
         );
 
-        let on = Server::on_store(Config { feature_gates: gate(true), ..directory.config(release) }, off.store.clone());
+        let on = Server::on_store(Config { feature_gates: gate(true), ..directory.config(release) }, off.cache.clone());
         assert!(secret_denial(&on).await.ends_with("denied request: no"));
 
         // An object from before the gate can still be changed and deleted.

@@ -122,7 +122,7 @@ async fn token_secret_is_populated_and_deleted_with_its_service_account() {
 #[tokio::test]
 async fn a_token_works_on_every_front_end_until_its_account_is_deleted() {
     let one = Server::with_config(with_tokens()).await;
-    let two = Server::on_store(with_tokens(), one.store.clone());
+    let two = Server::on_store(with_tokens(), one.cache.clone());
     create_service_account(&one, "bot").await;
 
     let token = token(&one, "bot", json!({})).await;

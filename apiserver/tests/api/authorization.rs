@@ -385,7 +385,7 @@ async fn bootstrap_policy_is_reconciled_at_startup() {
         .is(200);
     server.delete(&role("system:basic-user")).await.is(200);
 
-    let restarted = Server::on_store(Config::default(), server.store.clone());
+    let restarted = Server::on_store(Config::default(), server.cache.clone());
     kuorum_apiserver_controllers::bootstrap::run(restarted.app.clone(), 6443).await;
     let after = restarted.get(&role("system:discovery")).await.is(200).json();
     let parts = |role: &Value| -> usize {

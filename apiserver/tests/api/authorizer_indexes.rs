@@ -48,7 +48,7 @@ async fn no_request_is_denied_during_a_reload() {
     let reloads = Arc::new(Reloads(AtomicUsize::new(0)));
     let resources =
         ["rbac.authorization.k8s.io/clusterroles", "rbac.authorization.k8s.io/clusterrolebindings", "core/pods"]
-            .map(|resource| server.store.resource(&format!("/registry/{resource}/")).unwrap());
+            .map(|resource| server.cache.resource(&format!("/registry/{resource}/")).unwrap());
     resources
         .iter()
         .for_each(|resource| resource.add_event_handler(reloads.clone()));
@@ -76,7 +76,7 @@ async fn no_request_is_denied_during_a_reload() {
 
     (0..10)
         .flat_map(|_| &resources)
-        .for_each(|resource| server.store.memory_backend().unwrap().reload(resource));
+        .for_each(|resource| server.cache.memory_backend().unwrap().reload(resource));
     done.store(true, Ordering::Relaxed);
     requests.join().unwrap();
     assert_eq!(reloads.0.load(Ordering::Relaxed), 3 * (1 + 10), "each resource was loaded once and reloaded ten times");

@@ -96,7 +96,7 @@ async fn duplicate_owner_references_are_removed() {
 #[tokio::test]
 async fn dry_run_changes_nothing() {
     let server = Server::start().await;
-    let revision = server.store.revision();
+    let revision = server.cache.revision();
     let rendered = server
         .post(&format!("{CONFIG_MAPS}?dryRun=All"), &config_map("a"))
         .await
@@ -111,7 +111,7 @@ async fn dry_run_changes_nothing() {
         .await
         .is(201);
     server.delete("/api/v1/namespaces/kube-node-lease?dryRun=All").await.is(200);
-    assert_eq!(server.store.revision(), revision);
+    assert_eq!(server.cache.revision(), revision);
 }
 
 #[tokio::test]

@@ -197,7 +197,7 @@ async fn the_deletion_of_a_namespace_goes_on_after_a_compaction() {
     }
     server.delete(NAMESPACE).await.is(200);
 
-    let backend = server.store.memory_backend().unwrap();
+    let backend = server.cache.memory_backend().unwrap();
     backend.hold_transactions_after(5);
     let controllers = server.run_controllers("namespace-controller");
     until_true("a deletion within the first page", async || backend.has_held_transactions()).await;

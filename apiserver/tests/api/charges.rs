@@ -19,7 +19,7 @@ const SERVICES: &str = "/api/v1/namespaces/default/services";
 const COMMIT: Duration = Duration::from_millis(200);
 
 fn backend(server: &Server) -> &MemoryBackend {
-    server.store.memory_backend().unwrap()
+    server.cache.memory_backend().unwrap()
 }
 
 async fn add_quota(server: &Server, resource: &str, limit: usize) {
@@ -95,7 +95,7 @@ async fn a_burst_takes_one_commit_for_each_round_of_its_clients() {
 #[tokio::test]
 async fn two_front_ends_take_turns() {
     let first = distant("configmaps", 150).await;
-    let second = Server::on_store(without_service_accounts(), first.store.clone());
+    let second = Server::on_store(without_service_accounts(), first.cache.clone());
     let commits = burst(&[&first, &second]).await;
     assert!(commits < 8.0, "{commits}");
     assert_eq!(used(&first, "configmaps").await, 150);
@@ -104,7 +104,7 @@ async fn two_front_ends_take_turns() {
 #[tokio::test]
 async fn the_limit_is_reached_exactly_beside_other_writers_of_the_quota() {
     let first = distant("configmaps", 30).await;
-    let second = Server::on_store(without_service_accounts(), first.store.clone());
+    let second = Server::on_store(without_service_accounts(), first.cache.clone());
     let creates = join_all((0..50).map(|index| create([&first, &second][index % 2], index)));
     let updates = async {
         for index in 0..3 {
@@ -245,7 +245,7 @@ async fn conflicts_on_shared_keys_do_not_repeat_admission() {
     const REQUESTS: usize = 20;
     let fixture = Fixture::start().await;
     let first = &fixture.server;
-    let second = Server::on_store(without_service_accounts(), first.store.clone());
+    let second = Server::on_store(without_service_accounts(), first.cache.clone());
     add_quota(first, "services", REQUESTS).await;
     let label = json!([{"op": "add", "path": "/metadata/labels", "value": {"a": "b"}}]);
     fixture.add_mutating_webhook(rule("CREATE", "services"), label).await;

@@ -56,7 +56,7 @@ async fn concurrent_services_get_different_addresses_and_ports() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn front_ends_bootstrap_together() {
     let first = Server::unbootstrapped(Default::default());
-    let second = Server::on_store(Default::default(), first.store.clone());
+    let second = Server::on_store(Default::default(), first.cache.clone());
     tokio::join!(
         kuorum_apiserver_controllers::bootstrap::run(first.app.clone(), 6443),
         kuorum_apiserver_controllers::bootstrap::run(second.app.clone(), 6443),

@@ -17,9 +17,9 @@ struct Cluster(Vec<Server>);
 impl Cluster {
     async fn start(front_ends: usize) -> Self {
         let first = Server::start().await;
-        let store = first.store.clone();
-        store.memory_backend().unwrap().interleave_transactions();
-        let others = (1..front_ends).map(|_| Server::on_store(without_service_accounts(), store.clone()));
+        let cache = first.cache.clone();
+        cache.memory_backend().unwrap().interleave_transactions();
+        let others = (1..front_ends).map(|_| Server::on_store(without_service_accounts(), cache.clone()));
         Cluster([first].into_iter().chain(others).collect())
     }
 
@@ -27,7 +27,7 @@ impl Cluster {
     /// each write may cost every other front-end one attempt. Retries without per-key locks would take `count`² / 2
     /// transactions.
     async fn race(&self, count: usize, code: u16, request: impl AsyncFn(&Server, usize) -> TestResponse) {
-        let transactions = || self.0[0].store.memory_backend().unwrap().transactions() as usize;
+        let transactions = || self.0[0].cache.memory_backend().unwrap().transactions() as usize;
         let before = transactions();
         for response in join_all((0..count).map(|index| request(&self.0[index % self.0.len()], index))).await {
             response.is(code);
@@ -139,7 +139,7 @@ async fn concurrent_evictions_under_one_budget_succeed() {
             json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": format!("p{index}")}});
         server.post(&format!("{PODS}/p{index}/eviction"), &eviction).await
     };
-    let transactions = || server.store.memory_backend().unwrap().transactions();
+    let transactions = || server.cache.memory_backend().unwrap().transactions();
     let before = transactions();
     cluster.race(20, 201, evict).await;
 

@@ -36,7 +36,7 @@ async fn store_objects(server: &Server, (plural, kind): (&str, &str), count: usi
         let json = format!(r#"{head}"name":"{name}","namespace":"default","uid":"{name}"}}{members}}}"#);
         let txn = Txn::new().put(resource.key("default", &name), value::pack(json.as_bytes(), head.len() as u32));
         server
-            .store
+            .cache
             .commit(txn, Instant::now() + Duration::from_secs(30))
             .await
             .unwrap();
@@ -115,7 +115,7 @@ async fn a_list_stops_at_its_deadline() {
 async fn watcher_yields_while_its_filter_matches_nothing() {
     let server = Server::start().await;
     let resource = populate(&server, 0).await;
-    let before = server.store.revision();
+    let before = server.cache.revision();
     let watch = async |start| {
         let last = Filter {
             accepts: Arc::new(|object| object.name() == "c0999"),

@@ -7,7 +7,7 @@ mod released_schemas;
 mod type_meta;
 
 use kuorum_apiserver_controllers::bootstrap;
-use kuorum_cache::Store;
+use kuorum_cache::Cache;
 use kuorum_cache_testing::InMemory;
 use kuorum_schema::{Value, json};
 use kuorum_test_support::wait::until_some;
@@ -109,10 +109,10 @@ async fn crd_is_served_until_it_is_deleted() {
 
 #[tokio::test]
 async fn every_front_end_serves_an_established_crd() {
-    let store = Store::memory();
-    let first = Server::on_store(without_service_accounts(), store.clone());
+    let cache = Cache::memory();
+    let first = Server::on_store(without_service_accounts(), cache.clone());
     bootstrap::run(first.app.clone(), 6443).await;
-    let second = Server::on_store(without_service_accounts(), store.clone());
+    let second = Server::on_store(without_service_accounts(), cache.clone());
     create_crd(&first, &widget_crd(json!({"type": "object", "x-kubernetes-preserve-unknown-fields": true}))).await;
 
     // The other front-end serves the CRD immediately.
@@ -120,7 +120,7 @@ async fn every_front_end_serves_an_established_crd() {
     assert_eq!(first.get(&format!("{WIDGETS}/a")).await.is(200).json()["spec"]["any"], "thing");
 
     // So does a front-end that starts later.
-    let third = Server::on_store(without_service_accounts(), store);
+    let third = Server::on_store(without_service_accounts(), cache);
     assert_eq!(third.get(&format!("{WIDGETS}/a")).await.is(200).json()["spec"]["any"], "thing");
     second.delete(&format!("{CRDS}/widgets.example.com")).await.is(200);
     poll_until(&first, WIDGETS, |code, _| code == 404).await;
@@ -142,10 +142,10 @@ fn versions(spec: Value) -> Value {
 
 #[tokio::test]
 async fn crd_update_takes_effect_on_every_front_end_immediately() {
-    let store = Store::memory();
-    let first = Server::on_store(without_service_accounts(), store.clone());
+    let cache = Cache::memory();
+    let first = Server::on_store(without_service_accounts(), cache.clone());
     bootstrap::run(first.app.clone(), 6443).await;
-    let second = Server::on_store(without_service_accounts(), store);
+    let second = Server::on_store(without_service_accounts(), cache);
     create_crd(&first, &widget_crd(json!({"type": "object"}))).await;
 
     let mut properties = json!({});
@@ -179,11 +179,11 @@ async fn crd_update_takes_effect_on_every_front_end_immediately() {
 
 #[tokio::test]
 async fn discovery_lists_every_established_crd() {
-    let store = Store::memory();
-    let first = Server::on_store(without_service_accounts(), store.clone());
+    let cache = Cache::memory();
+    let first = Server::on_store(without_service_accounts(), cache.clone());
     bootstrap::run(first.app.clone(), 6443).await;
 
-    let second = Server::on_store(without_service_accounts(), store);
+    let second = Server::on_store(without_service_accounts(), cache);
     for round in 0..30 {
         let plural = format!("things{round}");
         let group = format!("g{}.example.com", round % 3);

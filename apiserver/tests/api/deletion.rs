@@ -104,7 +104,7 @@ async fn force_delete(server: &Server) -> TestResponse {
 
 /// Runs `request` until it has set the pod's deletion timestamp. It continues when the result is awaited.
 async fn pause_when_terminating<F: Future>(server: &Server, request: F) -> impl Future<Output = F::Output> {
-    let backend = server.store.memory_backend().unwrap();
+    let backend = server.cache.memory_backend().unwrap();
     let mut request = Box::pin(request);
     let deadline = Deadline::start("a terminating pod");
     while server.get(POD).await.is(200).json()["metadata"]["deletionTimestamp"].is_null() {
@@ -226,7 +226,7 @@ async fn a_collection_is_deleted_in_as_many_rounds_as_its_workers_need() {
             server.post(CONFIG_MAPS, &config_map(&format!("c{number}"))).await.is(201);
         }
 
-        server.store.memory_backend().unwrap().delay_transactions(COMMIT);
+        server.cache.memory_backend().unwrap().delay_transactions(COMMIT);
         let started = Instant::now();
         server.delete(CONFIG_MAPS).await.is(200);
         let rounds = started.elapsed().as_millis() / COMMIT.as_millis();
@@ -245,7 +245,7 @@ async fn a_later_page_of_a_collection_is_deleted_with_all_workers() {
     let first_page = server.delete(&format!("{CONFIG_MAPS}?limit=1")).await.json();
     let token = first_page["metadata"]["continue"].as_str().unwrap();
 
-    server.store.memory_backend().unwrap().delay_transactions(COMMIT);
+    server.cache.memory_backend().unwrap().delay_transactions(COMMIT);
     let started = Instant::now();
     server.delete(&format!("{CONFIG_MAPS}?continue={token}")).await.is(200);
     let rounds = started.elapsed().as_millis() / COMMIT.as_millis();

@@ -6,7 +6,7 @@ use std::assert_matches;
 use kuorum_apiserver_options::{Config, ServingOptions};
 use kuorum_apiserver_state::backends::webhook::secrecy_of;
 use kuorum_apiserver_state::encryption;
-use kuorum_cache::Store;
+use kuorum_cache::Cache;
 use kuorum_cache_testing::InMemory;
 use kuorum_diagnostics::foreign_text::Secrecy;
 use kuorum_platform::reloading::ReloadError;
@@ -54,7 +54,7 @@ async fn start_release(release: Release, providers: &str) -> EncryptedServer {
         ..ServingOptions::default()
     };
 
-    let store = Store::memory();
+    let cache = Cache::memory();
     let feature_gates = vec!["AllowUnsafeMalformedObjectDeletion=true".to_owned()];
     let config = Config {
         emulated_version: Some(release),
@@ -62,8 +62,8 @@ async fn start_release(release: Release, providers: &str) -> EncryptedServer {
         ..Config::default()
     };
     let config = Config { serving, feature_gates, ..config };
-    let transformer = encryption::load(&config, &store).await.unwrap().unwrap();
-    let server = Server::on_store(config, store);
+    let transformer = encryption::load(&config, &cache).await.unwrap().unwrap();
+    let server = Server::on_store(config, cache);
     assert!(server.app.encryption.set(transformer.clone()).is_ok());
 
     kuorum_apiserver_controllers::bootstrap::run(server.app.clone(), 6443).await;
@@ -73,12 +73,12 @@ async fn start_release(release: Release, providers: &str) -> EncryptedServer {
 impl EncryptedServer {
     pub async fn reload(&self, providers: &str) {
         self.transformer.reload(configuration(providers).as_bytes()).await.unwrap();
-        self.server.store.retry_unreadable();
+        self.server.cache.retry_unreadable();
     }
 
     /// Returns all current and past stored values of a resource in the core group.
     fn stored(&self, plural: &str) -> Vec<u8> {
-        let memory = self.server.store.memory_backend().unwrap();
+        let memory = self.server.cache.memory_backend().unwrap();
         memory.values(&format!("/registry/core/{plural}/")).concat()
     }
 }
@@ -155,9 +155,9 @@ async fn lost_key_is_an_internal_error_not_a_404() {
     s.reload(&key("two", B)).await;
 
     // Reload the cache, as if another front-end had started with the wrong key.
-    let spec = s.server.store.resource("/registry/core/secrets/").unwrap().spec().clone();
-    s.server.store.unregister("/registry/core/secrets/");
-    s.server.store.register(spec);
+    let spec = s.server.cache.resource("/registry/core/secrets/").unwrap().spec().clone();
+    s.server.cache.unregister("/registry/core/secrets/");
+    s.server.cache.register(spec);
 
     let expected = "Internal error occurred: unable to transform key \"/registry/core/secrets/default/s\": no matching key was found for the provided AES transformer";
     let path = format!("{SECRETS}/s");

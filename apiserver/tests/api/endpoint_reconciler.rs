@@ -37,25 +37,25 @@ async fn addresses(server: &Server) -> Vec<String> {
 #[tokio::test(start_paused = true)]
 async fn a_front_end_leaves_the_endpoints_while_a_resource_is_unloaded() {
     let one = Server::unbootstrapped(advertising("10.1.0.1"));
-    let two = Server::on_store(advertising("10.1.0.2"), one.store.clone());
+    let two = Server::on_store(advertising("10.1.0.2"), one.cache.clone());
     bootstrap::run(one.app.clone(), 6443).await;
     bootstrap::run(two.app.clone(), 6443).await;
     tokio::spawn(bootstrap::reconcile_until_shutdown(one.app.clone(), 6443));
     let lists_first = |slice: &Value| slice["endpoints"][0]["addresses"][0] == "10.1.0.1";
 
-    let pods = one.store.resource("/registry/core/pods/").unwrap();
+    let pods = one.cache.resource("/registry/core/pods/").unwrap();
     pods.unload();
     one.wait_until(SLICE, |slice| !lists_first(slice)).await;
     assert_eq!(addresses(&two).await, ["10.1.0.2"]);
 
-    one.store.memory_backend().unwrap().reload(&pods);
+    one.cache.memory_backend().unwrap().reload(&pods);
     one.wait_until(SLICE, lists_first).await;
 }
 
 #[tokio::test]
 async fn endpoints_track_the_running_front_ends() {
     let one = Server::unbootstrapped(advertising("10.1.0.1"));
-    let two = Server::on_store(advertising("10.1.0.2"), one.store.clone());
+    let two = Server::on_store(advertising("10.1.0.2"), one.cache.clone());
     bootstrap::run(two.app.clone(), 6443).await;
     assert_eq!(addresses(&one).await, ["10.1.0.2"]);
     bootstrap::run(one.app.clone(), 6443).await;
@@ -82,7 +82,7 @@ async fn endpoints_track_the_running_front_ends() {
     // One front-end dies. Its lease expires, and the next reconciliation removes its address.
     bootstrap::run(one.app.clone(), 6443).await;
     let expired = Txn::new().delete("/registry/kuorum/masterleases/10.1.0.2:6443");
-    one.store
+    one.cache
         .commit(expired, Instant::now() + Duration::from_secs(5))
         .await
         .unwrap();
@@ -98,10 +98,10 @@ async fn endpoints_track_the_running_front_ends() {
 async fn a_front_end_has_one_lease_that_a_restart_renews() {
     let one = Server::unbootstrapped(advertising("10.1.0.1"));
     bootstrap::run(one.app.clone(), 6443).await;
-    let two = Server::on_store(advertising("10.1.0.2"), one.store.clone());
+    let two = Server::on_store(advertising("10.1.0.2"), one.cache.clone());
     bootstrap::run(two.app.clone(), 6443).await;
 
-    let restarted = Server::on_store(advertising("10.1.0.1"), one.store.clone());
+    let restarted = Server::on_store(advertising("10.1.0.1"), one.cache.clone());
     bootstrap::run(restarted.app.clone(), 6443).await;
     let leases = one.get(LEASES).await.is(200).json();
     let leases = leases["items"].as_array().unwrap();
@@ -124,7 +124,7 @@ async fn a_front_end_of_the_other_family_does_not_displace_the_endpoints() {
         ..advertising(address)
     };
     let ipv6 = Server::with_config(config("fd00::5")).await;
-    let ipv4 = Server::on_store(config("10.1.0.1"), ipv6.store.clone());
+    let ipv4 = Server::on_store(config("10.1.0.1"), ipv6.cache.clone());
     bootstrap::run(ipv4.app.clone(), 6443).await;
     assert_eq!(addresses(&ipv6).await, ["fd00::5"]);
 }

@@ -123,13 +123,13 @@ async fn deletecollection_goes_on_after_a_compaction_unless_its_revision_is_exac
         let server = without_caches().await;
         create_large_objects(&server).await;
         let version = if is_exact {
-            server.store.revision().to_string()
+            server.cache.revision().to_string()
         } else {
             String::new()
         };
         let path = format!("{CONFIG_MAPS}?resourceVersion={version}");
 
-        let backend = server.store.memory_backend().unwrap();
+        let backend = server.cache.memory_backend().unwrap();
         backend.hold_transactions_after(1);
         let compaction = async {
             until_true("the second deletion", async || backend.has_held_transactions()).await;
@@ -181,9 +181,9 @@ async fn the_largest_resource_leaves_the_cache_without_a_gap_in_its_watches() {
     let server = Server::start().await;
     let watch = server.watch(&format!("{CONFIG_MAPS}?watch=1&timeoutSeconds=1")).await;
     create_large_objects(&server).await;
-    server.store.set_memory(MemoryShares::of(16 << 20));
-    server.store.evict_until_there_is_room().await;
-    assert!(server.store.memory_usage().objects < 1 << 20);
+    server.cache.set_memory(MemoryShares::of(16 << 20));
+    server.cache.evict_until_there_is_room().await;
+    assert!(server.cache.memory_usage().objects < 1 << 20);
     assert_eq!(events(&watch.await), all_names().iter().map(|name| format!("ADDED {name}")).collect::<Vec<_>>());
 
     server.get(&format!("{CONFIG_MAPS}/c00")).await.is(200);
@@ -194,10 +194,10 @@ async fn the_largest_resource_leaves_the_cache_without_a_gap_in_its_watches() {
 async fn a_resource_that_must_be_cached_stops_growing_and_can_be_deleted() {
     const TEMPLATES: &str = "/api/v1/namespaces/default/podtemplates";
     let server = Server::start().await;
-    server.store.set_memory(MemoryShares::of(8 << 20));
+    server.cache.set_memory(MemoryShares::of(8 << 20));
 
     let create = async |name: &str| {
-        server.store.measure_heap();
+        server.cache.measure_heap();
         let container = json!({"name": "c", "image": "i", "args": ["x".repeat(200_000)]});
         server
             .post(TEMPLATES, &json!({"metadata": {"name": name}, "template": {"spec": {"containers": [container]}}}))
@@ -223,13 +223,13 @@ async fn a_resource_that_must_be_cached_stops_growing_and_can_be_deleted() {
 async fn all_resources_share_the_budget_for_history() {
     let server = Server::start().await;
     let shares = MemoryShares::of(64 << 20);
-    server.store.set_memory(shares);
+    server.cache.set_memory(shares);
     for path in [CONFIG_MAPS, "/api/v1/namespaces/default/secrets", "/api/v1/namespaces/default/serviceaccounts"] {
         server.post(path, &json!({"metadata": {"name": "a"}})).await.is(201);
         for round in 0..10 {
             let patch = json!({"metadata": {"annotations": {"a": round.to_string().repeat(200_000)}}});
             server.patch(&format!("{path}/a"), MERGE, &patch).await.is(200);
-            assert!((1..=shares.recent_events()).contains(&server.store.memory_usage().recent_events));
+            assert!((1..=shares.recent_events()).contains(&server.cache.memory_usage().recent_events));
         }
     }
 }
@@ -277,9 +277,9 @@ async fn controllers_count_and_delete_what_is_not_cached() {
 async fn a_list_that_cannot_be_streamed_and_does_not_fit_is_refused() {
     let server = without_caches().await;
     create_large_objects(&server).await;
-    let past = server.store.revision();
+    let past = server.cache.revision();
     server.delete(&format!("{CONFIG_MAPS}/c00")).await.is(200);
-    server.store.evict_all().await;
+    server.cache.evict_all().await;
     server.app.set_memory(MemoryShares::of(64 << 20));
 
     // The size of the first is known in advance, and that of the second only while it is read.
@@ -368,7 +368,7 @@ async fn controllers_read_no_bodies_that_a_change_does_not_concern() {
         .await
         .is(200);
     server.wait_until_gone(&format!("{ACCOUNTS}/owner")).await;
-    let reads = server.store.memory_backend().unwrap().take_past_reads();
+    let reads = server.cache.memory_backend().unwrap().take_past_reads();
     assert!(reads.rows < OBJECTS, "{reads:?}");
     controllers.stop().await;
 }

@@ -15,7 +15,7 @@ async fn create_pod(server: &Server, metadata: Value, node: &str) {
 }
 
 async fn fill_store(server: &Server) {
-    server.store.memory_backend().unwrap().raise_no_space();
+    server.cache.memory_backend().unwrap().raise_no_space();
     let refused = server.post(CONFIG_MAPS, &config_map("refused")).await.is(500);
     assert_eq!(refused.message(), "etcdserver: mvcc: database space exceeded");
 }

@@ -282,7 +282,7 @@ async fn the_dependents_of_a_deleted_event_are_collected() {
 #[tokio::test]
 async fn an_orphaning_owner_protects_a_dependent_whose_other_owner_is_gone() {
     let server = Server::start().await;
-    server.store.memory_backend().unwrap().interleave_transactions();
+    server.cache.memory_backend().unwrap().interleave_transactions();
     let a = server.post(CONFIG_MAPS, &config_map("a")).await.is(201).json();
     let b = server
         .post(CONFIG_MAPS, &with_finalizer(owned("b", &[&a]), "orphan"))

@@ -13,7 +13,7 @@ use kuorum_apiserver_http::body::Payload;
 use kuorum_apiserver_options::Config;
 use kuorum_apiserver_state::app::App;
 use kuorum_auth::authn::static_tokens::StaticTokens;
-use kuorum_cache::Store;
+use kuorum_cache::Cache;
 use kuorum_cache_testing::InMemory;
 use kuorum_schema::Value;
 use kuorum_schema::features::{Gate, Release};
@@ -23,7 +23,7 @@ use rand::{RngExt, SeedableRng};
 /// A front-end on an in-memory store.
 pub struct Server {
     pub app: Arc<App>,
-    pub store: Store,
+    pub cache: Cache,
 }
 
 /// A fully buffered response.
@@ -63,31 +63,31 @@ impl Server {
     }
 
     pub fn unbootstrapped(config: Config) -> Self {
-        let store = Store::memory();
-        Self::on_store(config, store)
+        let cache = Cache::memory();
+        Self::on_store(config, cache)
     }
 
     /// Starts a front-end on an existing store.
-    pub fn on_store(config: Config, store: Store) -> Self {
-        let Server { app, store } = Self::before_loading(config, store);
-        store.start();
+    pub fn on_store(config: Config, cache: Cache) -> Self {
+        let Server { app, cache } = Self::before_loading(config, cache);
+        cache.start();
         tokio::spawn(kuorum_apiserver_state::app::release::run(app.clone()));
         tokio::spawn(kuorum_apiserver_state::custom::run(app.clone()));
         tokio::spawn(kuorum_apiserver_state::opening::open_when_whole(app.clone()));
         tokio::spawn(kuorum_apiserver_controllers::crds::run(app.clone()));
-        Server { app, store }
+        Server { app, cache }
     }
 
     /// Returns a front-end that has not begun to load its caches.
-    pub fn before_loading(config: Config, store: Store) -> Self {
+    pub fn before_loading(config: Config, cache: Cache) -> Self {
         let tokens =
             StaticTokens::parse("admin-token,admin,admin,system:masters\nalice-token,alice,alice-uid,dev\n").unwrap();
         let ca = Arc::new(ClientCa::load(None).unwrap());
-        let mut authenticator = authenticators(&config, &store, ca).unwrap().authenticator;
+        let mut authenticator = authenticators(&config, &cache, ca).unwrap().authenticator;
         authenticator.tokens.static_tokens = tokens;
-        let app = kuorum_apiserver::server::assemble(config, store.clone(), authenticator, "127.0.0.1:6443".to_owned())
+        let app = kuorum_apiserver::server::assemble(config, cache.clone(), authenticator, "127.0.0.1:6443".to_owned())
             .unwrap();
-        Server { app, store }
+        Server { app, cache }
     }
 
     pub async fn send(&self, request: Request<Payload>) -> TestResponse {
@@ -187,7 +187,7 @@ impl Server {
         let selection = Selection::parse(&Vec::from_iter(selection.split(',').map(str::to_owned))).unwrap();
         let task = tokio::spawn(async move {
             tokio::select! {
-                () = evict_and_restore(app.store.clone()) => {}
+                () = evict_and_restore(app.cache.clone()) => {}
                 () = kuorum_apiserver_controllers::Controllers::subscribe(app, &selection).run("test") => {}
             }
         });
@@ -253,18 +253,18 @@ pub fn config_map(name: &str) -> Value {
 }
 
 /// Evicts the caches and lets them return, every few writes. No controller may notice that.
-async fn evict_and_restore(store: Store) {
-    let mut random = StdRng::seed_from_u64(store.revision());
+async fn evict_and_restore(cache: Cache) {
+    let mut random = StdRng::seed_from_u64(cache.revision());
     loop {
-        let due = store.revision() + random.random_range(1..6);
-        store
+        let due = cache.revision() + random.random_range(1..6);
+        cache
             .wait_for_revision(due, tokio::time::Instant::now() + Duration::from_secs(3600))
             .await;
 
         if random.random_bool(0.6) {
-            store.evict_all().await;
+            cache.evict_all().await;
         } else {
-            store.restore_what_fits().await;
+            cache.restore_what_fits().await;
         }
     }
 }

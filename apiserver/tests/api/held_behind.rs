@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use kuorum_apiserver_options::Config;
 use kuorum_cache::backend::{Backend, PastReader};
-use kuorum_cache::{Store, Txn};
+use kuorum_cache::{Cache, Txn};
 use kuorum_cache_testing::{InMemory, MemoryBackend};
 use kuorum_schema::{Value, json};
 use tokio::time::{Instant, sleep, timeout};
@@ -111,12 +111,12 @@ struct FrontEnds {
 }
 
 fn backend(server: &Server) -> &MemoryBackend {
-    server.store.memory_backend().unwrap()
+    server.cache.memory_backend().unwrap()
 }
 
 impl FrontEnds {
     async fn start(config: impl Fn() -> Config) -> Self {
-        let [current, behind] = [(); 2].map(|()| Server::on_store(config(), Store::memory()));
+        let [current, behind] = [(); 2].map(|()| Server::on_store(config(), Cache::memory()));
         // Their background tasks begin with fences of their own.
         sleep(Duration::from_secs(1)).await;
         FrontEnds { current, behind, cases: 0 }
@@ -124,13 +124,13 @@ impl FrontEnds {
 
     /// Makes the writes through the current front-end, and repeats their changes in the store of the other.
     async fn write(&self, calls: &[Call], namespace: &str) {
-        let before = self.current.store.revision();
+        let before = self.current.cache.revision();
         for call in calls {
             let outcome = call.send(&self.current, namespace).await;
             assert!(outcome.code < 300, "{call:?}: {outcome:?}");
         }
 
-        let after = self.current.store.revision();
+        let after = self.current.cache.revision();
         let past = backend(&self.current).events("/", before, after, usize::MAX).await.unwrap();
         for event in past.events {
             let txn = if event.value.is_empty() {
@@ -148,14 +148,14 @@ impl FrontEnds {
         let namespace = format!("case-{}", self.cases);
         self.write(&history.seen, &namespace).await;
 
-        let revision = self.behind.store.revision();
+        let revision = self.behind.cache.revision();
         backend(&self.behind).hold_events();
         self.write(&history.missed, &namespace).await;
-        assert_eq!(self.behind.store.revision(), revision, "the front-end has not stayed behind");
+        assert_eq!(self.behind.cache.revision(), revision, "the front-end has not stayed behind");
 
         let actual = request.send(&self.behind, &namespace).await;
         let expected = request.send(&self.current, &namespace).await;
-        self.behind.store.fence(Instant::now() + TIMEOUT).await.unwrap();
+        self.behind.cache.fence(Instant::now() + TIMEOUT).await.unwrap();
         if actual == expected {
             return Ok(expected.code);
         }
@@ -518,7 +518,7 @@ async fn the_write_of_a_limit_range_waits_briefly_for_its_own_event() {
     backend(&server).hold_events();
     let mut waiting = std::pin::pin!(create("a"));
     assert!(timeout(Duration::from_millis(500), &mut waiting).await.is_err(), "the result has overtaken its event");
-    server.store.fence(Instant::now() + TIMEOUT).await.unwrap();
+    server.cache.fence(Instant::now() + TIMEOUT).await.unwrap();
     timeout(Duration::from_millis(1), waiting).await.unwrap().is(201);
 
     backend(&server).hold_events();

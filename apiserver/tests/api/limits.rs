@@ -323,15 +323,15 @@ async fn the_error_for_a_review_does_not_grow_with_its_metadata() {
 #[tokio::test]
 async fn the_store_raises_the_size_limit_up_to_that_of_etcds_client() {
     let server = Server::start().await;
-    let store = server.store.memory_backend().unwrap();
+    let cache = server.cache.memory_backend().unwrap();
     let sized =
         |bytes: usize| json!({"metadata": {"generateName": "a"}, "revision": 1, "data": {"text": "x".repeat(bytes)}});
 
-    store.set_request_limit(1_900_000);
+    cache.set_request_limit(1_900_000);
     server.post(REVISIONS, &sized(1_800_000)).await.is(201);
     assert_eq!(server.post(REVISIONS, &sized(2_000_000)).await.is(500).message(), "etcdserver: request is too large");
 
-    store.set_request_limit(10 << 20);
+    cache.set_request_limit(10 << 20);
     let message = server.post(REVISIONS, &sized(2_200_000)).await.is(500).message();
     assert!(message.contains("trying to send message larger than max"), "{message}");
 }

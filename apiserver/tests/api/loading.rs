@@ -4,7 +4,7 @@ use std::pin::pin;
 
 use kuorum_apiserver_controllers::bootstrap;
 use kuorum_apiserver_options::Config;
-use kuorum_cache::Store;
+use kuorum_cache::Cache;
 use kuorum_cache_testing::InMemory;
 use kuorum_schema::{Value, json};
 use tokio::time::{Duration, timeout};
@@ -16,14 +16,14 @@ const NODE_LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lea
 
 /// Starts a front-end whose load of a resource of the core group does not finish.
 async fn loading(plural: &str, config: Config) -> Server {
-    let store = Store::memory();
-    store.memory_backend().unwrap().hold_load(&format!("/registry/core/{plural}/"));
+    let cache = Cache::memory();
+    cache.memory_backend().unwrap().hold_load(&format!("/registry/core/{plural}/"));
     let server = Server::on_store(
         Config {
             authorization_mode: vec!["Node".into(), "RBAC".into()],
             ..config
         },
-        store,
+        cache,
     );
     bootstrap::run(server.app.clone(), 6443).await;
     server
@@ -31,10 +31,10 @@ async fn loading(plural: &str, config: Config) -> Server {
 
 fn finish_loading(server: &Server) {
     server
-        .store
+        .cache
         .memory_backend()
         .unwrap()
-        .finish_load(&server.store.next_deferred().unwrap());
+        .finish_load(&server.cache.next_deferred().unwrap());
 }
 
 fn pod() -> Value {
@@ -52,7 +52,7 @@ async fn as_node(server: &Server, method: &str, path: &str, body: Option<Value>)
 #[tokio::test(start_paused = true)]
 async fn a_kubelet_renews_its_lease_at_once_and_resumes_its_watches_later() {
     let server = loading("pods", without_service_accounts()).await;
-    let since = server.store.revision();
+    let since = server.cache.revision();
     server.post(PODS, &pod()).await.is(201);
     server.post(CONFIG_MAPS, &config_map("mounted")).await.is(201);
     let watches = [(PODS, "spec.nodeName=n"), (CONFIG_MAPS, "metadata.name=mounted")]

@@ -31,7 +31,7 @@ async fn objects_can_be_updated_after_their_namespace_is_gone() {
         let lenient = Server::with_config(config).await;
         lenient.post(path, &config_map("a")).await.is(201);
 
-        let server = Server::on_store(emulating(release), lenient.store.clone());
+        let server = Server::on_store(emulating(release), lenient.cache.clone());
         server.patch(&format!("{path}/a"), MERGE, &json!({"data": null})).await.is(code);
         server
             .patch(&format!("{path}/b?fieldManager=m"), APPLY, &config_map("b"))

@@ -100,7 +100,7 @@ async fn mutating_admission_policy() {
     on.post(&format!("{ADMISSION}/mutatingadmissionpolicybindings"), &binding)
         .await
         .is(201);
-    let off = Server::on_store(with_gate("MutatingAdmissionPolicy", false), on.store.clone());
+    let off = Server::on_store(with_gate("MutatingAdmissionPolicy", false), on.cache.clone());
     assert_eq!(on.post(CONFIG_MAPS, &config_map("a")).await.is(201).json()["data"]["k"], "changed");
     assert_eq!(off.post(CONFIG_MAPS, &config_map("b")).await.is(201).json()["data"]["k"], "v");
 }

@@ -29,7 +29,7 @@ async fn start() -> Server {
 
 pub async fn commit(server: &Server, txn: Txn) -> u64 {
     match server
-        .store
+        .cache
         .commit(txn, Instant::now() + Duration::from_secs(60))
         .await
         .unwrap()
@@ -105,7 +105,7 @@ async fn a_write_that_could_create_an_unreadable_object_gets_the_cause() {
     read_elsewhere["metadata"]["uid"] = "1234".into();
 
     // At first, the cache has not heard of the object.
-    server.store.memory_backend().unwrap().hold_events();
+    server.cache.memory_backend().unwrap().hold_events();
     write_unreadable(&server, "/registry/core/events/default/e").await;
     for response in [
         server.put(path, &event).await,
@@ -165,8 +165,8 @@ async fn a_new_value_counts_once_the_other_has_seen_it_or_after_a_start() {
     write_unreadable(&server, SECRET_A).await;
     assert!(is_ready(&server).await, "the value may be corrupt");
 
-    let secrets = server.store.resource("/registry/core/secrets/").unwrap();
-    server.store.memory_backend().unwrap().reload(&secrets);
+    let secrets = server.cache.resource("/registry/core/secrets/").unwrap();
+    server.cache.memory_backend().unwrap().reload(&secrets);
     assert!(!is_ready(&server).await);
 
     commit(&server, Txn::new().delete(SECRET_A.to_owned())).await;

@@ -262,7 +262,7 @@ async fn custom_resource_series_are_removed_with_the_crd() {
 
         server.delete(&format!("{CRDS}/gadgets.example.com")).await.is(200);
         server.wait_until_gone(&format!("{CRDS}/gadgets.example.com")).await;
-        let is_dropped = async || server.store.resource("/registry/example.com/gadgets/").is_none();
+        let is_dropped = async || server.cache.resource("/registry/example.com/gadgets/").is_none();
         until_true("the cache to be dropped", is_dropped).await;
         assert!(!scrape().await.contains("gadgets"));
     }

@@ -18,7 +18,7 @@ pub async fn put(server: &Server, namespace: &str, index: usize, bytes: usize) {
     let value = value::pack(format!(r#"{head}{metadata}}},"data":{{"k":"{pad}"}}}}"#).as_bytes(), head.len() as u32);
     let txn = Txn::new().put(format!("/registry/core/configmaps/{namespace}/c{index:03}"), value);
     server
-        .store
+        .cache
         .commit(txn, Instant::now() + Duration::from_secs(60))
         .await
         .unwrap();
@@ -48,7 +48,7 @@ fn items(list: &Value) -> Vec<Value> {
 }
 
 fn rows_read(server: &Server) -> usize {
-    server.store.memory_backend().unwrap().take_past_reads().rows
+    server.cache.memory_backend().unwrap().take_past_reads().rows
 }
 
 #[tokio::test]
@@ -76,7 +76,7 @@ async fn two_hundred_lists_in_progress_are_served_from_memory() {
 #[tokio::test]
 async fn a_page_from_the_store_reads_one_more_object_than_it_returns() {
     let server = populated().await;
-    let exact = format!("resourceVersion={}&resourceVersionMatch=Exact", server.store.revision());
+    let exact = format!("resourceVersion={}&resourceVersionMatch=Exact", server.cache.revision());
     overflow_ring(&server, "other").await;
     let first = list(&server, &format!("{exact}&limit=1")).await;
     assert_eq!((items(&first).len(), rows_read(&server)), (1, 2));
@@ -85,7 +85,7 @@ async fn a_page_from_the_store_reads_one_more_object_than_it_returns() {
     assert_eq!((items(&second).len(), rows_read(&server)), (10, 11));
     assert_eq!(second["metadata"]["remainingItemCount"], 89);
     let named = list(&server, &format!("{exact}&fieldSelector=metadata.name%3Dc050")).await;
-    assert_eq!((items(&named).len(), rows_read(&server), server.store.pinned().bytes), (1, 1, 0));
+    assert_eq!((items(&named).len(), rows_read(&server), server.cache.pinned().bytes), (1, 1, 0));
 }
 
 #[tokio::test]
@@ -93,7 +93,7 @@ async fn pages_of_a_past_revision_ignore_later_changes() {
     for is_in_store in [false, true] {
         let server = populated().await;
         server.delete(&format!("{CONFIG_MAPS}/c050")).await.is(200);
-        let revision = server.store.revision();
+        let revision = server.cache.revision();
         let mut lists = Vec::new();
         for selector in ["", "labelSelector=digit%3D9", "labelSelector=none"] {
             lists.push((selector, items(&list(&server, selector).await)));

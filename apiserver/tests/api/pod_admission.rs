@@ -36,7 +36,7 @@ async fn used(server: &Server, name: &str) -> Value {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn burst_through_two_front_ends_never_exceeds_a_quota() {
     let one = std::sync::Arc::new(Server::start().await);
-    let two = std::sync::Arc::new(Server::on_store(without_service_accounts(), one.store.clone()));
+    let two = std::sync::Arc::new(Server::on_store(without_service_accounts(), one.cache.clone()));
     create_quota(&one, json!({"pods": "7"})).await;
 
     let burst: Vec<_> = (0..40)

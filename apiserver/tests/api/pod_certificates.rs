@@ -356,7 +356,7 @@ async fn the_cleaner_deletes_old_requests_in_either_version() {
         let meta = r#""name":"old","namespace":"default","uid":"1","creationTimestamp":"2020-01-01T00:00:00Z""#;
         let old = kuorum_cache::value::pack(format!(r#"{head}{meta}}},"spec":{spec}}}"#).as_bytes(), head.len() as u32);
         let put = Txn::new().put("/registry/certificates.k8s.io/podcertificaterequests/default/old", old);
-        server.store.commit(put, tokio::time::Instant::now() + TIMEOUT).await.unwrap();
+        server.cache.commit(put, tokio::time::Instant::now() + TIMEOUT).await.unwrap();
         server.get(&format!("{path}/old")).await.is(200);
 
         let controllers = server.run_controllers("podcertificaterequest-cleaner-controller");

@@ -166,7 +166,7 @@ async fn a_create_does_not_hide_a_deletion_that_arrives_with_it() {
             .delete(format!("/registry/core/secrets/default/{}", round - 1))
             .put(format!("/registry/core/secrets/default/{round}"), value::named(&round.to_string()))
             .put(quotas.key("default", "q"), encode_for_store(&kind, &charged));
-        server.store.commit(txn, tokio::time::Instant::now() + TIMEOUT).await.unwrap();
+        server.cache.commit(txn, tokio::time::Instant::now() + TIMEOUT).await.unwrap();
         server
             .wait_until(QUOTA, |quota| quota["status"]["used"]["secrets"] == "1")
             .await;
@@ -211,7 +211,7 @@ async fn pod_charge_covers_one_generated_claim() {
 
     let first = generated("m", 2, uid);
     let second = generated("n", 2, uid);
-    kuorum_cache_testing::InMemory::memory_backend(&server.store)
+    kuorum_cache_testing::InMemory::memory_backend(&server.cache)
         .unwrap()
         .interleave_transactions();
     let (first, second) = tokio::join!(server.post(CLAIMS, &first), server.post(CLAIMS, &second));

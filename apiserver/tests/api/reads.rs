@@ -194,7 +194,7 @@ async fn expired_list_returns_a_new_continue_token() {
         .patch(&format!("{CONFIG_MAPS}/c3"), MERGE, &json!({"data": {"n": "1"}}))
         .await
         .is(200);
-    server.store.memory_backend().unwrap().compact(u64::MAX);
+    server.cache.memory_backend().unwrap().compact(u64::MAX);
 
     let expired = server
         .get(&format!("{CONFIG_MAPS}?limit=2&continue={token}"))
@@ -318,10 +318,10 @@ async fn expired_resource_version_is_an_error_event() {
     for i in 0..17_000 {
         let txn = kuorum_cache::Txn::new().put("/registry/core/configmaps/default/a", packed(i));
         let soon = tokio::time::Instant::now() + std::time::Duration::from_secs(30);
-        server.store.commit(txn, soon).await.unwrap();
+        server.cache.commit(txn, soon).await.unwrap();
     }
 
-    server.store.memory_backend().unwrap().compact(u64::MAX);
+    server.cache.memory_backend().unwrap().compact(u64::MAX);
     let mut watch = WatchStream::start(&server, &format!("resourceVersion={version}"), "*/*").await;
     let error = watch.next().await.unwrap();
     assert_eq!((&error["type"], &error["object"]["code"]), (&json!("ERROR"), &json!(410)));
@@ -338,14 +338,14 @@ async fn a_watch_that_pauses_gets_every_change() {
         overflow_ring(&server, "default").await;
         assert_eq!(watch.next().await.unwrap()["type"], "ADDED");
         assert_eq!(watch.events(10).await, pairs(&[("MODIFIED", ""); 10]));
-        assert!(server.store.memory_backend().unwrap().take_past_reads().rows > 0);
+        assert!(server.cache.memory_backend().unwrap().take_past_reads().rows > 0);
     }
 }
 
 #[tokio::test]
 async fn a_watch_that_cannot_start_gets_429() {
     let server = Server::start().await;
-    server.store.memory_backend().unwrap().set_reads_unavailable(true);
+    server.cache.memory_backend().unwrap().set_reads_unavailable(true);
     for query in ["", "sendInitialEvents=true&resourceVersionMatch=NotOlderThan&resourceVersion=1000000"] {
         server.get(&format!("{CONFIG_MAPS}?watch=1&{query}")).await.is(429);
     }

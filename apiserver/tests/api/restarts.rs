@@ -15,7 +15,7 @@ use hyper::client::conn::http2::{self, SendRequest};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use kuorum_apiserver_controllers::bootstrap;
 use kuorum_apiserver_options::Config;
-use kuorum_cache::Store;
+use kuorum_cache::Cache;
 use kuorum_cache_testing::InMemory;
 use kuorum_schema::json;
 use kuorum_test_support::wait;
@@ -99,13 +99,13 @@ async fn one_watch_of_a_connection_ends_after_its_goaway_and_before_the_others()
 #[tokio::test]
 async fn a_stale_front_end_ends_its_watches_and_refuses_new_ones_until_it_is_current() {
     let pki = Pki::new();
-    let store = Store::memory();
-    let running = start_on(config(&pki), store.clone()).await;
+    let cache = Cache::memory();
+    let running = start_on(config(&pki), cache.clone()).await;
     wait::until_true("readiness", async || get(&pki, running.address, true, None, "/readyz").await.0 == 200).await;
     let connection = connect(&pki, running.address).await;
     let watches = join_all((0..WATCHES).map(|_| watch(connection.clone()))).await;
 
-    store.memory_backend().unwrap().set_stale(true);
+    cache.memory_backend().unwrap().set_stale(true);
     tokio::time::pause();
     let bodies = join_all(watches.into_iter().map(|body| body.unwrap().collect())).await;
     tokio::time::resume();
@@ -131,7 +131,7 @@ async fn a_stale_front_end_ends_its_watches_and_refuses_new_ones_until_it_is_cur
         "{response}"
     );
 
-    store.memory_backend().unwrap().set_stale(false);
+    cache.memory_backend().unwrap().set_stale(false);
     assert!(watch(connect(&pki, running.address).await).await.is_some());
     stop(running).await;
 }
@@ -139,18 +139,18 @@ async fn a_stale_front_end_ends_its_watches_and_refuses_new_ones_until_it_is_cur
 #[tokio::test]
 async fn a_takeover_fails_no_health_check_and_keeps_the_registration() {
     let pki = Pki::new();
-    let store = Store::memory();
+    let cache = Cache::memory();
     let other = Config {
         advertise_address: Some([10, 1, 0, 2].into()),
         ..Config::default()
     };
-    let other = Server::on_store(other, store.clone());
-    let old = start_on(sharing(&pki, 0), store.clone()).await;
+    let other = Server::on_store(other, cache.clone());
+    let old = start_on(sharing(&pki, 0), cache.clone()).await;
     let address = old.address;
     wait::until_true("readiness", async || get(&pki, address, false, None, "/readyz").await.0 == 200).await;
 
     // With a store of its own, the successor cannot repair what its predecessor removes.
-    let successor = start_on(sharing(&pki, address.port()), Store::memory());
+    let successor = start_on(sharing(&pki, address.port()), Cache::memory());
     let takeover = tokio::spawn(async move {
         let new = successor.await;
         stop(old).await;

@@ -113,9 +113,9 @@ async fn check_reads(server: &Server, collection: &str, exact: &str) {
 async fn lists_and_initial_events_select_the_same_from_memory_and_from_the_store() {
     for collection in ["/api/v1/secrets", "/api/v1/namespaces/a/secrets", "/apis/node.k8s.io/v1/runtimeclasses"] {
         let server = populated().await;
-        let exact = format!("resourceVersion={}&resourceVersionMatch=Exact", server.store.revision());
+        let exact = format!("resourceVersion={}&resourceVersionMatch=Exact", server.cache.revision());
         check_reads(&server, collection, &exact).await;
-        server.store.evict_all().await;
+        server.cache.evict_all().await;
         check_reads(&server, collection, &exact).await;
     }
 }
@@ -127,7 +127,7 @@ async fn a_past_revision_has_nothing_in_the_empty_namespace() {
         .post("/api/v1/namespaces/default/configmaps", &config_map("a"))
         .await
         .is(201);
-    let exact = format!("resourceVersion={}&resourceVersionMatch=Exact", server.store.revision());
+    let exact = format!("resourceVersion={}&resourceVersionMatch=Exact", server.cache.revision());
     overflow_ring(&server, "other").await;
 
     for (namespace, expected) in [("", 0), ("default", 1)] {

@@ -37,7 +37,7 @@ async fn second_ip_family_can_be_added_on_restart() {
         ..Config::default()
     };
     let first = Server::with_config(with_ranges("10.0.0.0/16")).await;
-    let restarted = Server::on_store(with_ranges("10.0.0.0/16,fd00::/112"), first.store.clone());
+    let restarted = Server::on_store(with_ranges("10.0.0.0/16,fd00::/112"), first.cache.clone());
     kuorum_apiserver_controllers::bootstrap::run(restarted.app.clone(), 6443).await;
 
     let mut dual = service("a", "ClusterIP");
@@ -392,7 +392,7 @@ async fn ranges_that_do_not_suit_the_stored_objects_get_events() {
         service_node_port_range: "20000-21000".to_owned(),
         ..Config::default()
     };
-    let restarted = Server::on_store(config, first.store.clone());
+    let restarted = Server::on_store(config, first.cache.clone());
     let check = tokio::spawn(kuorum_apiserver_controllers::service_ranges::run(restarted.app.clone()));
 
     for reason in ["KubernetesDefaultServiceCIDRInconsistent", "ClusterIPOutOfRange", "PortOutOfRange"] {

@@ -9,7 +9,7 @@ use http_body_util::{BodyExt, Empty};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use kuorum_apiserver::server::run_embedded;
 use kuorum_apiserver_options::{Config, ServingOptions};
-use kuorum_cache::Store;
+use kuorum_cache::Cache;
 use kuorum_cache_testing::InMemory;
 use kuorum_test_support::wait::Deadline;
 use rustls::{AlertDescription, ProtocolVersion, SupportedProtocolVersion};
@@ -197,7 +197,7 @@ async fn sni_selects_the_certificate() {
             ..ServingOptions::default()
         },
     );
-    let error = run_embedded(bad, Store::memory(), CancellationToken::new(), Box::new(drop))
+    let error = run_embedded(bad, Cache::memory(), CancellationToken::new(), Box::new(drop))
         .await
         .unwrap_err();
     assert!(error.to_string().contains("absent.key: No such file"), "{error}");

@@ -33,8 +33,8 @@ impl Crowded {
         let server = Server::with_config(config).await;
         let heap = Arc::new(AtomicUsize::new(0));
         let metered = heap.clone();
-        server.store.set_memory(MemoryShares::of(MEMORY_BYTES));
-        server.store.set_heap_meter(move || metered.load(Ordering::Relaxed));
+        server.cache.set_memory(MemoryShares::of(MEMORY_BYTES));
+        server.cache.set_heap_meter(move || metered.load(Ordering::Relaxed));
 
         for name in ["team", "shop"] {
             server.post("/api/v1/namespaces", &named(name)).await.is(201);
@@ -52,7 +52,7 @@ impl Crowded {
 
     fn set_heap(&self, percent: usize) {
         self.heap.store(MEMORY_BYTES / 100 * percent, Ordering::Relaxed);
-        self.server.store.measure_heap();
+        self.server.cache.measure_heap();
     }
 
     async fn as_tenant(&self, method: &str, path: &str, body: &Value) -> TestResponse {
@@ -146,7 +146,7 @@ async fn the_namespace_that_fills_the_memory_is_refused_first() {
 #[tokio::test(start_paused = true)]
 async fn the_namespace_that_fills_the_store_is_refused_first() {
     let cluster = Crowded::start().await;
-    let backend = cluster.server.store.memory_backend().unwrap();
+    let backend = cluster.server.cache.memory_backend().unwrap();
     backend.set_quota(Room { free: 450_000, reserve: 500_000 });
     cluster.check_only_team_is_refused("quota").await;
 
@@ -189,7 +189,7 @@ async fn requests_pause_and_watches_are_refused_before_a_front_end_closes() {
     let cluster = Crowded::start().await;
     let server = &cluster.server;
     cluster.set_heap(90);
-    server.store.close_if_exhausted(0);
+    server.cache.close_if_exhausted(0);
     cluster
         .as_tenant("GET", &format!("{SHOP}/pods?watch=1"), &Value::Null)
         .await
@@ -204,6 +204,6 @@ async fn requests_pause_and_watches_are_refused_before_a_front_end_closes() {
     assert_eq!(duration(SHOP).await, Duration::from_secs(1));
 
     cluster.set_heap(80);
-    server.store.close_if_exhausted(0);
+    server.cache.close_if_exhausted(0);
     assert_eq!(duration(SHOP).await, Duration::ZERO);
 }

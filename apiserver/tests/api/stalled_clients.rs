@@ -12,7 +12,7 @@ use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use kuorum_apiserver::server::run_embedded;
 use kuorum_apiserver_options::Config;
-use kuorum_cache::{Store, Txn, value};
+use kuorum_cache::{Cache, Txn, value};
 use kuorum_cache_testing::InMemory;
 use kuorum_schema::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -32,7 +32,7 @@ const WAIT_MAX: Duration = Duration::from_secs(50);
 
 struct Fixture {
     pki: Pki,
-    store: Store,
+    cache: Cache,
     address: SocketAddr,
     _shutdown: DropGuard,
 }
@@ -44,7 +44,7 @@ impl Fixture {
 
     async fn with_request_timeout(request_timeout: Duration) -> Self {
         let pki = Pki::new();
-        let store = Store::memory();
+        let cache = Cache::memory();
         let shutdown = CancellationToken::new();
         std::fs::write(pki.path("tokens.csv"), "admin-token,admin,admin,system:masters\n").unwrap();
 
@@ -55,11 +55,11 @@ impl Fixture {
         };
         let (address_tx, address_rx) = tokio::sync::oneshot::channel();
         let started = Box::new(move |address| address_tx.send(address).unwrap());
-        tokio::spawn(run_embedded(config, store.clone(), shutdown.clone(), started));
+        tokio::spawn(run_embedded(config, cache.clone(), shutdown.clone(), started));
 
         let fixture = Fixture {
             pki,
-            store,
+            cache,
             address: address_rx.await.unwrap(),
             _shutdown: shutdown.drop_guard(),
         };
@@ -75,7 +75,7 @@ impl Fixture {
             let json = format!(r#"{head}"name":"c{index}","namespace":"big"}},"data":{{"k":"{data}"}}}}"#);
             let stored = value::pack(json.as_bytes(), head.len() as u32);
             let txn = Txn::new().put(format!("/registry/core/configmaps/big/c{index}"), stored);
-            self.store.commit(txn, Instant::now() + WAIT_MAX).await.unwrap();
+            self.cache.commit(txn, Instant::now() + WAIT_MAX).await.unwrap();
         }
     }
 
@@ -264,7 +264,7 @@ async fn a_request_body_that_never_ends_times_out() {
 #[tokio::test]
 async fn stalled_lists_and_initial_events_lose_their_snapshots_beyond_the_budget() {
     let server = Fixture::start().await;
-    server.store.memory_backend().unwrap().set_pinned_budget(OBJECT_BYTES / 2);
+    server.cache.memory_backend().unwrap().set_pinned_budget(OBJECT_BYTES / 2);
     let client = server.http2().await;
     let list = server.http1(&format!("GET {LIST}"), "", "200").await;
     server.rewrite().await;
@@ -278,15 +278,15 @@ async fn stalled_lists_and_initial_events_lose_their_snapshots_beyond_the_budget
     server.until_aborted("pinned_budget", 2).await;
     assert_closed_early(list).await;
     assert_reset(initial_events).await;
-    assert!(server.store.pinned().bytes > OBJECTS * OBJECT_BYTES);
+    assert!(server.cache.pinned().bytes > OBJECTS * OBJECT_BYTES);
     assert!(newest.collect().await.unwrap().to_bytes().len() > OBJECTS * OBJECT_BYTES);
-    assert_eq!(server.store.pinned().bytes, 0);
+    assert_eq!(server.cache.pinned().bytes, 0);
 }
 
 #[tokio::test]
 async fn a_continue_token_outlives_its_snapshot() {
     let server = Fixture::start().await;
-    server.store.memory_backend().unwrap().set_pinned_budget(OBJECT_BYTES / 2);
+    server.cache.memory_backend().unwrap().set_pinned_budget(OBJECT_BYTES / 2);
     let client = server.http2().await;
     let page = async |query: &str| {
         serde_json::from_slice::<Value>(&client.get(&format!("{LIST}?limit=1{query}")).await).unwrap()
@@ -296,7 +296,7 @@ async fn a_continue_token_outlives_its_snapshot() {
         server.rewrite().await;
         page("").await;
     }
-    assert_eq!(server.store.pinned().evictions, 1);
+    assert_eq!(server.cache.pinned().aborts, 1);
 
     let second = page(&format!("&continue={}", first["metadata"]["continue"].as_str().unwrap())).await;
     let revision = |object: &Value| object["metadata"]["resourceVersion"].as_str().unwrap().parse::<u64>().unwrap();

@@ -17,7 +17,7 @@ async fn restart_with_webhook(first: &Server, client_config: kuorum_schema::Valu
         "sideEffects": "None", "admissionReviewVersions": ["v1"],
     }]});
     first.post(WEBHOOKS, &webhook).await.is(201);
-    Server::on_store(without_service_accounts(), first.store.clone())
+    Server::on_store(without_service_accounts(), first.cache.clone())
 }
 
 #[tokio::test]
@@ -46,10 +46,10 @@ async fn a_webhook_that_never_responds_does_not_keep_a_restart_from_being_ready(
 #[tokio::test]
 async fn a_restart_writes_nothing_but_its_leases() {
     let first = Server::start().await;
-    let second = Server::on_store(without_service_accounts(), first.store.clone());
-    let before = first.store.revision();
+    let second = Server::on_store(without_service_accounts(), first.cache.clone());
+    let before = first.cache.revision();
     assert!(bootstrap::run(second.app.clone(), 6443).await);
-    assert!(first.store.revision() - before <= 2, "the identity Lease, and the lease of the endpoint");
+    assert!(first.cache.revision() - before <= 2, "the identity Lease, and the lease of the endpoint");
 }
 
 #[tokio::test]

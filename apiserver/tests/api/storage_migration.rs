@@ -48,7 +48,7 @@ async fn migrate(server: &Server, group: &str, resource: &str) -> Result<String,
 }
 
 fn count_stored(server: &Server, prefix: &str, text: &str) -> usize {
-    let values = server.store.memory_backend().unwrap().values(prefix).concat();
+    let values = server.cache.memory_backend().unwrap().values(prefix).concat();
     values.windows(text.len()).filter(|window| *window == text.as_bytes()).count()
 }
 

@@ -8,7 +8,7 @@ use http_body_util::{BodyExt, Empty};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use kuorum_apiserver::server::run_embedded;
 use kuorum_apiserver_options::Config;
-use kuorum_cache::Store;
+use kuorum_cache::Cache;
 use kuorum_cache_testing::InMemory;
 use kuorum_test_support::wait::until_true;
 use rcgen::{BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, Issuer, KeyPair};
@@ -105,16 +105,16 @@ async fn start(pki: &Pki) -> RunningServer {
 }
 
 pub async fn start_with(config: Config) -> RunningServer {
-    start_on(config, Store::memory()).await
+    start_on(config, Cache::memory()).await
 }
 
 /// Returns once the server accepts connections.
-pub async fn start_on(config: Config, store: Store) -> RunningServer {
+pub async fn start_on(config: Config, cache: Cache) -> RunningServer {
     let shutdown = CancellationToken::new();
     let (address_tx, address_rx) = tokio::sync::oneshot::channel();
     let stop = shutdown.clone();
     let task = tokio::spawn(async move {
-        run_embedded(config, store, stop, Box::new(move |address| address_tx.send(address).unwrap())).await
+        run_embedded(config, cache, stop, Box::new(move |address| address_tx.send(address).unwrap())).await
     });
     RunningServer { address: address_rx.await.unwrap(), shutdown, task }
 }
@@ -267,7 +267,7 @@ async fn a_port_in_use_is_one_clear_error() {
         secure_port: taken.local_addr().unwrap().port(),
         ..config(&pki)
     };
-    let error = run_embedded(config, Store::memory(), CancellationToken::new(), Box::new(drop))
+    let error = run_embedded(config, Cache::memory(), CancellationToken::new(), Box::new(drop))
         .await
         .unwrap_err();
     assert!(error.to_string().starts_with("cannot listen on 127.0.0.1:"), "{error}");

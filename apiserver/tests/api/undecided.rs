@@ -13,7 +13,7 @@ use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use kuorum_apiserver_controllers::bootstrap;
 use kuorum_apiserver_options::Config;
-use kuorum_cache::Store;
+use kuorum_cache::Cache;
 use kuorum_cache_testing::InMemory;
 use kuorum_test_support::wait::until_true;
 
@@ -49,12 +49,12 @@ struct Fixture {
 impl Fixture {
     async fn start(guard: &Guard, held_loads: &[&str]) -> Self {
         let backend = Backend::start().await;
-        let store = Store::memory();
+        let cache = Cache::memory();
         held_loads
             .iter()
-            .for_each(|prefix| store.memory_backend().unwrap().hold_load(prefix));
+            .for_each(|prefix| cache.memory_backend().unwrap().hold_load(prefix));
 
-        let server = Server::on_store(guard.config(&backend), store);
+        let server = Server::on_store(guard.config(&backend), cache);
         bootstrap::run(server.app.clone(), 6443).await;
         let credentials = guard.install(&server, &backend).await;
         Fixture { server, backend, credentials }
@@ -104,10 +104,10 @@ async fn outcomes(guard: &Guard, state: State) -> Vec<Outcome> {
                 request_timeout: Duration::from_millis(200),
                 ..guard.config(&fixture.backend)
             };
-            fixture.server = Server::before_loading(config, Store::memory());
+            fixture.server = Server::before_loading(config, Cache::memory());
         }
         State::Loading => return fixture.send_all("timeout=500ms").await,
-        State::StoreUnreachable => fixture.server.store.memory_backend().unwrap().set_reads_unavailable(true),
+        State::StoreUnreachable => fixture.server.cache.memory_backend().unwrap().set_reads_unavailable(true),
         State::ShuttingDown => {
             fixture.server.app.stopping.store(true, Ordering::Release);
             fixture.server.app.drain.cancel();

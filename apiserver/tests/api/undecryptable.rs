@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use kuorum_apiserver_options::{Config, ServingOptions};
 use kuorum_auth::authn::objects::{Kind, Objects};
-use kuorum_cache::{Resource, Store};
+use kuorum_cache::{Cache, Resource};
 use kuorum_cache_testing::InMemory;
 use kuorum_encryption::Encryption;
 use kuorum_schema::json;
@@ -42,12 +42,12 @@ impl Encrypted {
             ..without_service_accounts()
         };
 
-        let store = Store::memory();
-        let encryption = kuorum_apiserver_state::encryption::load(&config, &store)
+        let cache = Cache::memory();
+        let encryption = kuorum_apiserver_state::encryption::load(&config, &cache)
             .await
             .unwrap()
             .unwrap();
-        let server = Server::on_store(config, store);
+        let server = Server::on_store(config, cache);
         kuorum_apiserver_controllers::bootstrap::run(server.app.clone(), 6443).await;
         Encrypted { server, encryption }
     }
@@ -55,7 +55,7 @@ impl Encrypted {
     /// Loads `resource` again, as a front-end would that starts without the key of `lost`.
     async fn reload(&self, resource: &Resource, lost: &str) {
         self.encryption.reload(configuration(lost).as_bytes()).await.unwrap();
-        self.server.store.memory_backend().unwrap().reload(resource);
+        self.server.cache.memory_backend().unwrap().reload(resource);
         sleep(Duration::from_secs(1)).await;
     }
 }
@@ -112,7 +112,7 @@ async fn a_webhook_whose_service_cannot_be_decrypted_is_not_ignored() {
         .await
         .is(201);
 
-    let services = server.store.resource("/registry/core/services/").unwrap();
+    let services = server.cache.resource("/registry/core/services/").unwrap();
     encrypted.reload(&services, "services").await;
     server.post(CONFIG_MAPS, &config_map("a")).await.is(503);
 }
@@ -124,9 +124,9 @@ async fn the_account_of_a_token_is_not_absent_if_it_cannot_be_decrypted() {
     let account = json!({"metadata": {"name": "app"}});
     server.post(&format!("{CORE}/serviceaccounts"), &account).await.is(201);
 
-    let accounts = server.store.resource("/registry/core/serviceaccounts/").unwrap();
+    let accounts = server.cache.resource("/registry/core/serviceaccounts/").unwrap();
     encrypted.reload(&accounts, "serviceaccounts").await;
-    let objects = Objects::new(server.store.clone());
+    let objects = Objects::new(server.cache.clone());
     assert!(objects.read(Kind::ServiceAccount, "default", "app").await.is_err());
     assert!(objects.read(Kind::ServiceAccount, "default", "other").await.unwrap().is_none());
 }

@@ -28,12 +28,12 @@ pub fn pod(name: &str) -> Value {
 }
 
 fn resource(server: &Server, name: &str) -> Resource {
-    server.store.resource(&format!("/registry/{name}/")).unwrap()
+    server.cache.resource(&format!("/registry/{name}/")).unwrap()
 }
 
 async fn load_again(server: &Server, resource: &Resource) {
-    server.store.memory_backend().unwrap().reload(resource);
-    server.store.wait_for_residence(|| !server.store.is_closed()).await;
+    server.cache.memory_backend().unwrap().reload(resource);
+    server.cache.wait_for_residence(|| !server.cache.is_closed()).await;
 }
 
 async fn as_alice(server: &Server, path: &str) -> TestResponse {
@@ -133,7 +133,7 @@ async fn whichever_resource_is_unloaded_nothing_is_deleted_admitted_or_denied_be
     populate(&server).await;
     sleep(Duration::from_secs(120)).await;
 
-    let revision = server.store.revision();
+    let revision = server.cache.revision();
     let kinds: Vec<_> = server.app.kinds.load().registry.stored().cloned().collect();
     for kind in kinds {
         let name = kind.qualified_resource();
@@ -177,7 +177,7 @@ async fn whichever_resource_is_unloaded_nothing_is_deleted_admitted_or_denied_be
             let code = server.post(&format!("{CORE}/{plural}?dryRun=All"), &object).await.code;
             assert!([403, 422].contains(&code), "after the return of {name}, {object} gets {code}");
         }
-        assert_eq!(server.store.revision(), revision, "a controller has written because of {name}");
+        assert_eq!(server.cache.revision(), revision, "a controller has written because of {name}");
     }
     controllers.stop().await;
 }
@@ -345,7 +345,7 @@ async fn a_closed_leader_releases_its_lease() {
 #[tokio::test]
 async fn a_compaction_drops_cached_protobuf() {
     let server = Server::start().await;
-    server.store.set_memory(MemoryShares::of(1 << 20));
+    server.cache.set_memory(MemoryShares::of(1 << 20));
     let mut large = pod("a");
     large["metadata"]["annotations"] = annotation(10_000)["metadata"]["annotations"].clone();
     server.post(PODS, &large).await.is(201);
@@ -355,7 +355,7 @@ async fn a_compaction_drops_cached_protobuf() {
     let before = server.call_with("GET", PODS, &accept, None::<String>).await.is(200);
     assert!(pods.view().unwrap().get("default", "a").unwrap().has_cached_message());
 
-    server.store.compact_all().await;
+    server.cache.compact_all().await;
     assert!(!pods.view().unwrap().get("default", "a").unwrap().has_cached_message());
     assert_eq!(server.call_with("GET", PODS, &accept, None::<String>).await.body, before.body);
 }

@@ -4,7 +4,7 @@ use kuorum_apiserver_controllers::bootstrap;
 use kuorum_apiserver_options::Config;
 use kuorum_apiserver_state::app::release;
 use kuorum_cache::kubernetes_version::inferred_value;
-use kuorum_cache::{Store, Txn, VERSION_GUARD_KEY};
+use kuorum_cache::{Cache, Txn, VERSION_GUARD_KEY};
 use kuorum_cache_testing::InMemory;
 use kuorum_schema::features::Release;
 use kuorum_schema::{Value, json};
@@ -32,7 +32,7 @@ fn with_apis(config: Config, settings: &str) -> Config {
 
 /// Starts another front-end on the store of `first`.
 pub async fn join(first: &Server, config: Config) -> Server {
-    let server = Server::on_store(config, first.store.clone());
+    let server = Server::on_store(config, first.cache.clone());
     assert!(bootstrap::run(server.app.clone(), 6443).await);
     server
 }
@@ -60,8 +60,8 @@ async fn assert_serves_and_reports(server: &Server, release: Release) {
     assert!(git_version(server).await.starts_with(&format!("v{release}.")), "{version}");
 }
 
-async fn commit(store: &Store, txn: Txn) {
-    store.commit(txn, Instant::now() + TIMEOUT).await.unwrap();
+async fn commit(cache: &Cache, txn: Txn) {
+    cache.commit(txn, Instant::now() + TIMEOUT).await.unwrap();
 }
 
 /// Returns the error with which the front-end's process would exit.
@@ -106,10 +106,10 @@ async fn a_new_cluster_serves_the_latest_release_or_the_one_that_its_first_front
 
 #[tokio::test]
 async fn front_ends_that_start_together_on_an_empty_store_agree() {
-    let store = Store::memory();
-    store.memory_backend().unwrap().interleave_transactions();
+    let cache = Cache::memory();
+    cache.memory_backend().unwrap().interleave_transactions();
     let [old, any] =
-        [emulating(V1_36), without_service_accounts()].map(|config| Server::on_store(config, store.clone()));
+        [emulating(V1_36), without_service_accounts()].map(|config| Server::on_store(config, cache.clone()));
     let cluster = minor(&any).await;
     if cluster == "36" {
         assert_eq!(minor(&old).await, cluster);
@@ -121,17 +121,17 @@ async fn front_ends_that_start_together_on_an_empty_store_agree() {
 #[tokio::test]
 async fn a_cluster_from_before_the_key_stays_at_1_36_without_a_write() {
     let first = Server::with_config(emulating(V1_36)).await;
-    commit(&first.store, Txn::new().delete(VERSION_KEY)).await;
+    commit(&first.cache, Txn::new().delete(VERSION_KEY)).await;
     let restarted = join(&first, without_service_accounts()).await;
     assert_eq!(minor(&restarted).await, "36");
-    assert_eq!(first.store.memory_backend().unwrap().keys(VERSION_KEY), [""; 0]);
+    assert_eq!(first.cache.memory_backend().unwrap().keys(VERSION_KEY), [""; 0]);
     assert_eq!(minor(&join(&first, emulating(V1_37)).await).await, "37");
 }
 
 #[tokio::test]
 async fn a_cluster_is_raised_one_release_at_a_time() {
     let first = Server::with_config(emulating(V1_34)).await;
-    let skipping = Server::on_store(emulating(V1_36), first.store.clone());
+    let skipping = Server::on_store(emulating(V1_36), first.cache.clone());
     assert!(exit_reason(&skipping).await.contains("raise it to 1.35 first"));
     assert_eq!(minor(&join(&first, emulating(V1_35)).await).await, "35");
 }
@@ -141,9 +141,9 @@ async fn an_imported_cluster_serves_the_inferred_release_unless_the_flag_correct
     for (inferred, emulated_version, expected) in
         [(V1_34, None, "34"), (V1_34, Some(V1_36), "36"), (V1_34, Some(V1_37), "37"), (V1_37, Some(V1_36), "36")]
     {
-        let store = Store::memory();
-        commit(&store, Txn::new().put(VERSION_KEY, inferred_value(VERSION_KEY, inferred))).await;
-        let server = Server::on_store(Config { emulated_version, ..without_service_accounts() }, store);
+        let cache = Cache::memory();
+        commit(&cache, Txn::new().put(VERSION_KEY, inferred_value(VERSION_KEY, inferred))).await;
+        let server = Server::on_store(Config { emulated_version, ..without_service_accounts() }, cache);
         assert_eq!(minor(&server).await, expected);
     }
 }
@@ -189,7 +189,7 @@ async fn a_node_that_is_not_upgraded_yet_or_is_rolled_back_keeps_serving() {
 #[tokio::test]
 async fn a_front_end_that_cannot_follow_kubeadm_names_the_flag_with_which_it_starts() {
     let first = Server::with_config(under_kubeadm("v1.34.3")).await;
-    let reason = exit_reason(&Server::on_store(under_kubeadm("v1.36.2"), first.store.clone())).await;
+    let reason = exit_reason(&Server::on_store(under_kubeadm("v1.36.2"), first.cache.clone())).await;
     assert!(reason.contains("raise it to 1.35 first") && reason.ends_with("--emulated-version=1.34"), "{reason}");
 
     let pinned = join(&first, Config { emulated_version: Some(V1_34), ..under_kubeadm("v1.36.2") }).await;
@@ -207,7 +207,7 @@ async fn kubeadm_sees_its_own_release_if_the_later_one_of_the_cluster_is_emulate
 #[tokio::test]
 async fn a_restored_cluster_gets_the_release_of_the_manifests() {
     let first = Server::with_config(under_kubeadm("v1.37.3")).await;
-    commit(&first.store, Txn::new().delete(VERSION_KEY)).await;
+    commit(&first.cache, Txn::new().delete(VERSION_KEY)).await;
     assert!(exit_reason(&first).await.contains("now holds a cluster of Kubernetes 1.36"));
 
     assert_serves_and_reports(&join(&first, under_kubeadm("v1.36.2")).await, V1_36).await;
@@ -272,7 +272,7 @@ async fn openapi_has_unions_and_the_options_of_the_release() {
 async fn after_a_raise_the_older_front_end_keeps_what_the_newer_one_stores() {
     let old = Server::with_config(emulating(V1_36)).await;
     let is_guarded = || {
-        !old.store
+        !old.cache
             .memory_backend()
             .unwrap()
             .keys(&format!("/registry/{VERSION_GUARD_KEY}"))
@@ -281,7 +281,7 @@ async fn after_a_raise_the_older_front_end_keeps_what_the_newer_one_stores() {
     assert!(!is_guarded(), "earlier builds of kuorum can serve 1.36");
 
     let epoch = || {
-        old.store
+        old.cache
             .resource("/registry/kuorum/admission/")?
             .view()
             .unwrap()
@@ -302,7 +302,7 @@ async fn after_a_raise_the_older_front_end_keeps_what_the_newer_one_stores() {
     assert_eq!(max_unavailable(&new.get(&path).await.is(200).json()), Some(2));
 
     assert_eq!(minor(&join(&old, without_service_accounts()).await).await, "37");
-    let lowering = Server::on_store(emulating(V1_36), old.store.clone());
+    let lowering = Server::on_store(emulating(V1_36), old.cache.clone());
     assert!(
         exit_reason(&lowering)
             .await
@@ -314,10 +314,10 @@ async fn after_a_raise_the_older_front_end_keeps_what_the_newer_one_stores() {
 #[tokio::test]
 async fn a_front_end_stops_if_the_cluster_becomes_one_that_it_cannot_serve() {
     let server = Server::start().await;
-    commit(&server.store, Txn::new().delete(VERSION_KEY)).await;
+    commit(&server.cache, Txn::new().delete(VERSION_KEY)).await;
     assert!(exit_reason(&server).await.contains("now holds a cluster of Kubernetes 1.36"));
 
-    let with_forgotten_flag = Server::on_store(emulating(V1_37), server.store.clone());
+    let with_forgotten_flag = Server::on_store(emulating(V1_37), server.cache.clone());
     assert!(
         exit_reason(&with_forgotten_flag)
             .await
@@ -326,7 +326,7 @@ async fn a_front_end_stops_if_the_cluster_becomes_one_that_it_cannot_serve() {
     assert_eq!(minor(&join(&server, without_service_accounts()).await).await, "36");
 
     let future = kuorum_cache::value::pack(br#"{"metadata":{"name":"version"},"emulatedVersion":"1.99"}"#, 13);
-    commit(&server.store, Txn::new().put(VERSION_KEY, future)).await;
+    commit(&server.cache, Txn::new().put(VERSION_KEY, future)).await;
     assert!(exit_reason(&server).await.contains("\"1.99\" is not among the supported"));
 }
 

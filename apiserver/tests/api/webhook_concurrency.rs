@@ -170,7 +170,7 @@ async fn a_collection_that_a_selector_exempts_is_deleted_concurrently() {
         .register(&server, "validating", "DELETE", all_namespaces_but("default"))
         .await;
 
-    server.store.memory_backend().unwrap().delay_transactions(COMMIT);
+    server.cache.memory_backend().unwrap().delay_transactions(COMMIT);
     let started = Instant::now();
     server.delete(CONFIG_MAPS).await.is(200);
     let rounds = started.elapsed().as_millis() / COMMIT.as_millis();

@@ -155,7 +155,7 @@ async fn serve(
         let channel = connector.channel();
         async move { Ok(channel) }
     });
-    let cache = kuorum_cache::Store::connect(kuorum_cache::Config { prefix: config.etcd_prefix.clone(), ..embedded });
+    let cache = kuorum_cache::Cache::connect(kuorum_cache::Config { prefix: config.etcd_prefix.clone(), ..embedded });
 
     let store_client = cache.clone();
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use kuorum_cache::watch::Scope;
-use kuorum_cache::{CachePolicy, Config, Evictable, Resource, ResourceSpec, Snapshot, Store, Violation};
+use kuorum_cache::{Cache, CachePolicy, Config, Evictable, Resource, ResourceSpec, Snapshot, Violation};
 use tokio::time::Instant;
 use turmoil::Sim;
 
@@ -35,7 +35,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 pub struct FrontEnd {
     pub world: Arc<World>,
     pub name: String,
-    pub store: Store,
+    pub cache: Cache,
     pub registers: Resource,
     cipher: Arc<Cipher>,
 }
@@ -98,17 +98,17 @@ impl FrontEnd {
             async move { defects::intercept(defect, connecting.await?).await }
         };
 
-        let store = Store::connect(Config::new(members, connect));
+        let cache = Cache::connect(Config::new(members, connect));
         let cipher = Arc::new(Cipher::default());
         if world.scenario.loses_keys {
             cipher.set_lacks_key(rand::random());
-            store.set_transformer(cipher.clone());
+            cache.set_transformer(cipher.clone());
         }
 
         let [registers, _] = [REGISTERS, LEASES].map(|prefix| {
             let spec = ResourceSpec { prefix: prefix.into(), namespaced: false, fields: Vec::new() };
             let evicts = prefix == REGISTERS && number == EVICTING;
-            store.register_with(
+            cache.register_with(
                 spec,
                 if evicts {
                     CachePolicy::IfRoom(Evictable::Bodies)
@@ -118,10 +118,10 @@ impl FrontEnd {
             )
         });
 
-        store.start();
-        store.wait_ready().await;
+        cache.start();
+        cache.wait_ready().await;
         registers.loaded().await;
-        Self { world, name: name(number), store, registers, cipher }
+        Self { world, name: name(number), cache, registers, cipher }
     }
 
     /// Runs until the cluster is healed, and ends with the key in place.
@@ -129,14 +129,14 @@ impl FrontEnd {
         loop {
             tokio::time::sleep_until(self.deadline()).await;
             self.cipher.set_lacks_key(false);
-            self.store.retry_unreadable();
+            self.cache.retry_unreadable();
 
             tokio::time::sleep_until(self.deadline()).await;
             if self.world.healed.is_cancelled() {
                 return;
             }
             self.cipher.set_lacks_key(true);
-            report::event("cache, key lost", self.store.revision());
+            report::event("cache, key lost", self.cache.revision());
         }
     }
 
@@ -144,15 +144,15 @@ impl FrontEnd {
         loop {
             tokio::time::sleep_until(self.deadline()).await;
             self.registers.evict().await;
-            report::event("cache, eviction", self.store.revision());
+            report::event("cache, eviction", self.cache.revision());
 
             tokio::time::sleep_until(self.deadline()).await;
-            self.store.restore_what_fits().await;
+            self.cache.restore_what_fits().await;
         }
     }
 
     fn check_invariants(&self) {
-        if let Err(violation) = self.store.check_invariants() {
+        if let Err(violation) = self.cache.check_invariants() {
             report::violation(report::Check::Revisions, format!("{}: {violation}", self.name));
         }
         if Violation::reported() > 0 {

@@ -17,7 +17,7 @@ use kuorum_auth::authn::static_tokens::{StaticTokens, TokenFileError};
 use kuorum_auth::authn::tokens::TokenChain;
 use kuorum_auth::authn::webhook_tokens::{self, WebhookTokens};
 use kuorum_auth::jwt::{KeyError, PublicKey, SigningKey, keys_in_pem, public_keys_in_pem};
-use kuorum_cache::Store;
+use kuorum_cache::Cache;
 use kuorum_platform::reloading::{Contents, ReloadError};
 use kuorum_schema::features::{Features, Gate, Release};
 use kuorum_schema::text::to_utf8_bytes;
@@ -81,11 +81,11 @@ pub fn audiences(config: &Config) -> &[String] {
 /// Builds the authenticators, reading all files that the configuration names.
 pub fn authenticators(
     config: &Config,
-    store: &Store,
+    cache: &Cache,
     client_ca: Arc<ClientCa>,
 ) -> Result<AuthenticationSetup, SetupError> {
     let flags = &config.authentication;
-    let objects = Arc::new(Objects::new(store.clone()));
+    let objects = Arc::new(Objects::new(cache.clone()));
     let signing = match &config.service_account_signing_key_file {
         Some(path) => Some(signing_key(path)?),
         None => None,

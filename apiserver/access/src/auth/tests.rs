@@ -5,7 +5,7 @@ use std::time::Duration;
 use http::HeaderMap;
 use kuorum_apiserver_options::Config;
 use kuorum_auth::authn::static_tokens::StaticTokens;
-use kuorum_cache::Store;
+use kuorum_cache::Cache;
 use kuorum_cache_testing::InMemory;
 use kuorum_platform::reloading::failures;
 use rcgen::{BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer as Signer, KeyPair};
@@ -54,7 +54,7 @@ fn plain_connection() -> ClientConnection {
 
 fn authenticator(config: &Config, client_ca: Option<&TestCa>) -> Authenticator {
     let ca = ClientCa::load(client_ca.map(|a| a.file.path())).unwrap();
-    let mut built = setup::authenticators(config, &Store::memory(), Arc::new(ca))
+    let mut built = setup::authenticators(config, &Cache::memory(), Arc::new(ca))
         .unwrap()
         .authenticator;
     built.tokens.static_tokens = StaticTokens::parse("t1,alice,u1,\"dev,ops\"\n").unwrap();
@@ -209,7 +209,7 @@ async fn a_front_proxy_that_trusts_client_certificates_needs_allowed_names() {
         std::fs::write(proxies.file.path(), proxy_pem).unwrap();
         let start = |allowed: &[&str]| {
             let ca = Arc::new(ClientCa::load(Some(clients.file.path())).unwrap());
-            setup::authenticators(&with_front_proxy(&proxies, allowed), &Store::memory(), ca).map(drop)
+            setup::authenticators(&with_front_proxy(&proxies, allowed), &Cache::memory(), ca).map(drop)
         };
         assert_eq!(matches!(start(&[]), Err(setup::SetupError::SharedCa(_))), is_shared, "{case}");
         assert!(start(&["front"]).is_ok(), "{case}");
@@ -307,7 +307,7 @@ async fn a_revoked_certificate_is_rejected_on_an_open_connection() {
     config.authentication.client_ca_crl_file = Some(file.path().to_owned());
 
     let no_ca = Arc::new(ClientCa::load(None).unwrap());
-    let error = setup::authenticators(&config, &Store::memory(), no_ca)
+    let error = setup::authenticators(&config, &Cache::memory(), no_ca)
         .err()
         .unwrap()
         .to_string();

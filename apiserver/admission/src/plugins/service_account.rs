@@ -170,10 +170,10 @@ async fn get_account(review: &Review<'_>, name: &str) -> Result<Account, ApiErro
         if let Some(account) = lookup()? {
             return Ok(account);
         }
-        if !request.app.store.wait_for_revision(revision + 1, until).await {
+        if !request.app.cache.wait_for_revision(revision + 1, until).await {
             return Err(ApiError::not_found("", "serviceaccount", name));
         }
-        revision = request.app.store.revision();
+        revision = request.app.cache.revision();
     }
 }
 

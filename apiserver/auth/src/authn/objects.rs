@@ -3,7 +3,7 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use kuorum_cache::{Object, Resource, Store, StoreError};
+use kuorum_cache::{Cache, Object, Resource, StoreError};
 use kuorum_schema::bug::OrReportBug;
 use kuorum_schema::request::{Cause, Undecided};
 use serde::Deserialize;
@@ -40,13 +40,13 @@ pub struct ObjectInfo {
 
 /// Reads the referenced objects from the front-end's cache.
 pub struct Objects {
-    store: Store,
+    cache: Cache,
     resources: [OnceLock<Resource>; 4],
 }
 
 impl Objects {
-    pub fn new(store: Store) -> Self {
-        Objects { store, resources: Default::default() }
+    pub fn new(cache: Cache) -> Self {
+        Objects { cache, resources: Default::default() }
     }
 
     fn resource(&self, kind: Kind) -> Option<&Resource> {
@@ -54,7 +54,7 @@ impl Objects {
         let cell = &self.resources[index];
         if cell.get().is_none() {
             // Resources are registered once at startup, so the handle can be cached.
-            let _ = cell.set(self.store.resource(prefix)?);
+            let _ = cell.set(self.cache.resource(prefix)?);
         }
         cell.get()
     }
@@ -76,15 +76,15 @@ impl Objects {
     /// Waits until the cache contains every write acknowledged so far by any front-end.
     pub async fn fence(&self) -> Result<(), Undecided> {
         let deadline = Instant::now() + FENCE_TIMEOUT;
-        self.store.fence(deadline).await.map(drop).map_err(StoreError::into_undecided)
+        self.cache.fence(deadline).await.map(drop).map_err(StoreError::into_undecided)
     }
 
     /// Waits for the initial load of the cache. Before that, a miss proves nothing.
     pub async fn ready(&self) -> Result<(), Undecided> {
-        if self.store.ready() {
+        if self.cache.ready() {
             return Ok(());
         }
-        let loaded = tokio::time::timeout(FENCE_TIMEOUT, self.store.wait_ready()).await;
+        let loaded = tokio::time::timeout(FENCE_TIMEOUT, self.cache.wait_ready()).await;
         loaded.map_err(|_| Undecided::Unavailable(Cause::Loading, "the store's objects are not loaded yet".to_owned()))
     }
 }

@@ -75,7 +75,7 @@ impl Remote {
         attempt: impl Fn(ReadClient) -> BoxFuture<'static, Result<T, tonic::Status>>,
     ) -> Result<T, SnapshotError> {
         // The store still has the revisions from before a restore of this cluster alone.
-        let oldest = self.store.upgrade().map_or(0, |store| store.context.progress.compacted());
+        let oldest = self.cache.upgrade().map_or(0, |cache| cache.context.progress.compacted());
         if revision < oldest {
             return Err(SnapshotError::Compacted { requested: revision, oldest });
         }

@@ -32,7 +32,7 @@ use super::read_client::read_client;
 use super::rotation::Rotation;
 use super::survey::{self, SEARCH_INTERVAL, SILENCE};
 use super::write::TxnWriter;
-use crate::inner::StoreInner;
+use crate::inner::CacheInner;
 use crate::invariants::{Violation, check_event_order};
 use crate::negotiation::Negotiation;
 use crate::reserve::Room;
@@ -88,14 +88,14 @@ enum SessionEnd {
 
 /// Follows the store until it is dropped.
 pub(crate) async fn run(
-    store: Weak<StoreInner>,
+    cache: Weak<CacheInner>,
     members: Arc<Members>,
     fences: Arc<Fences>,
     contact: Arc<LeaderContact>,
     writer: Arc<TxnWriter>,
 ) {
     let mut session = Session {
-        store,
+        cache,
         members,
         fences,
         contact,
@@ -211,7 +211,7 @@ impl Current<'_> {
 }
 
 struct Session {
-    store: Weak<StoreInner>,
+    cache: Weak<CacheInner>,
     members: Arc<Members>,
     fences: Arc<Fences>,
     contact: Arc<LeaderContact>,
@@ -226,12 +226,12 @@ struct Session {
 
 impl Session {
     /// The session holds the store only briefly, so that dropping the store ends the session.
-    fn store(&self) -> Result<Arc<StoreInner>, SessionEnd> {
-        self.store.upgrade().ok_or(SessionEnd::Dropped)
+    fn store(&self) -> Result<Arc<CacheInner>, SessionEnd> {
+        self.cache.upgrade().ok_or(SessionEnd::Dropped)
     }
 
     fn revision(&self) -> u64 {
-        self.store.upgrade().map_or(0, |store| store.context.progress.revision())
+        self.cache.upgrade().map_or(0, |cache| cache.context.progress.revision())
     }
 
     async fn follow(&mut self, url: &str) -> SessionEnd {
@@ -304,7 +304,7 @@ impl Session {
             let may_receive = self.background.has_room() || !member.has_accepted();
             let message = tokio::select! {
                 biased;
-                () = self.background.finish_next(&self.store), if member.has_accepted() => {
+                () = self.background.finish_next(&self.cache), if member.has_accepted() => {
                     registered.notify_one();
                     continue;
                 }
@@ -317,18 +317,18 @@ impl Session {
                 }
                 _ = checks.tick() => {
                     self.check_member(&member)?;
-                    let store = self.store()?;
+                    let cache = self.store()?;
                     // A ring also grows without new events, when late watchers read older ones into it.
-                    store.limit_recent_events();
-                    if self.background.reconsider_unloaded(&store) {
+                    cache.limit_recent_events();
+                    if self.background.reconsider_unloaded(&cache) {
                         registered.notify_one();
                     }
                     continue;
                 }
                 () = registered.notified(), if member.has_accepted() => {
-                    let store = self.store()?;
-                    store.resources().iter().for_each(Resource::retry_unreadable);
-                    self.background.start(&store, &reader, self.position.history_only());
+                    let cache = self.store()?;
+                    cache.resources().iter().for_each(Resource::retry_unreadable);
+                    self.background.start(&cache, &reader, self.position.history_only());
                     continue;
                 }
                 _ = probe.tick() => {
@@ -338,9 +338,9 @@ impl Session {
                     continue;
                 }
                 _ = housekeeping.tick() => {
-                    let store = self.store()?;
-                    store.release_old_versions();
-                    self.background.reconsider_evicted(&store);
+                    let cache = self.store()?;
+                    cache.release_old_versions();
+                    self.background.reconsider_evicted(&cache);
                     registered.notify_one();
                     continue;
                 }
@@ -352,18 +352,18 @@ impl Session {
     }
 
     async fn handle(&mut self, member: &mut Current<'_>, message: v1::SessionResponse) -> Result<(), SessionEnd> {
-        let store = self.store()?;
+        let cache = self.store()?;
         match message.response {
-            Some(Response::Events(batch)) => self.receive_events(&store, batch.events).await?,
+            Some(Response::Events(batch)) => self.receive_events(&cache, batch.events).await?,
             Some(Response::FenceAck(ack)) => {
-                store.context.progress.advance(ack.revision);
-                store.context.progress.compact(ack.compact_revision);
+                cache.context.progress.advance(ack.revision);
+                cache.context.progress.compact(ack.compact_revision);
                 self.fences.acknowledged(ack.id, ack.revision);
             }
             Some(Response::FenceFailed(failed)) => return Err(SessionEnd::Fence(failed.message)),
             Some(Response::Opened(opened)) => {
                 member.id = opened.member_id;
-                self.begin_service(&store, member, &opened);
+                self.begin_service(&cache, member, &opened);
             }
             Some(Response::Leader(reported)) => {
                 member.leader_id = reported.member_id;
@@ -374,20 +374,20 @@ impl Session {
                     self.members.set_leader_hint(&reported);
                 }
             }
-            Some(Response::FeatureLevel(level)) => store.context.negotiation.set_cluster_level(level),
+            Some(Response::FeatureLevel(level)) => cache.context.negotiation.set_cluster_level(level),
             Some(Response::Room(room)) => {
                 let bytes = |bytes| usize::try_from(bytes).unwrap_or(usize::MAX);
-                *store.context.quota.write() = Room {
+                *cache.context.quota.write() = Room {
                     free: bytes(room.free_bytes),
                     reserve: bytes(room.reserve_bytes),
                 };
             }
-            Some(Response::Skips(skips)) => *store.context.progress.skips.write() = skips,
+            Some(Response::Skips(skips)) => *cache.context.progress.skips.write() = skips,
             Some(Response::MedianTimeMs(time_ms)) => self.fences.compare_clock(time_ms),
             Some(Response::History(history)) => self.position.identify(history),
             Some(Response::Members(current)) => self.members.learn(&current),
             Some(Response::Compacted(compacted)) => {
-                store.context.progress.compact(compacted.compact_revision);
+                cache.context.progress.compact(compacted.compact_revision);
                 return Err(SessionEnd::Compacted);
             }
             // The codec has unwrapped it.
@@ -397,45 +397,45 @@ impl Session {
     }
 
     /// Directs writes and reads to a member that has accepted the session.
-    fn begin_service(&mut self, store: &StoreInner, member: &Current<'_>, opened: &v1::session_response::Opened) {
+    fn begin_service(&mut self, cache: &CacheInner, member: &Current<'_>, opened: &v1::session_response::Opened) {
         let url = member.url;
-        store.context.negotiation.set_request_limit(opened.request_bytes_max);
+        cache.context.negotiation.set_request_limit(opened.request_bytes_max);
         // A member reports the quota only while it is short.
-        *store.context.quota.write() = Room::default();
+        *cache.context.quota.write() = Room::default();
         self.lineage.record_own(&self.members, url);
-        store.context.progress.compact(opened.compact_revision);
+        cache.context.progress.compact(opened.compact_revision);
 
         let entrance = Entrance { url: url.to_owned(), channel: member.channel.clone() };
         self.members.set_session(Some(entrance));
         self.writer.clear_failure();
-        store.context.progress.set_ready(true);
+        cache.context.progress.set_ready(true);
         metrics::counter!("kuorum_store_sessions_total").increment(1);
 
         // Resources may have been registered while there was no session.
-        store.registered.notify_one();
+        cache.registered.notify_one();
         tracing::info!(%url, member = member.id, after_revision = member.after_revision, "store session established");
     }
 
     /// Applies a batch of events. No part of an invalid batch reaches the caches or the position.
-    async fn receive_events(&mut self, store: &StoreInner, mut events: Vec<v1::Event>) -> Result<(), SessionEnd> {
+    async fn receive_events(&mut self, cache: &CacheInner, mut events: Vec<v1::Event>) -> Result<(), SessionEnd> {
         check_event_order(events.iter().map(|event| event.revision), 0)?;
         if events.iter().any(|event| event.key == self.keyspace.incomplete_key) {
             return Err(self.suspend());
         }
 
-        let reached = store.context.progress.revision();
+        let reached = cache.context.progress.revision();
         let first_new = events.partition_point(|event| event.revision <= reached);
         let (repeated, new) = events.split_at_mut(first_new);
         self.keyspace.map_events(repeated);
-        store.check_repeated(repeated)?;
+        cache.check_repeated(repeated)?;
 
         // Fingerprints are of the store's keys.
         self.position.advance(new);
         self.keyspace.map_events(new);
-        store.context.prepare_events(new, KEY_TIMEOUT).await;
+        cache.context.prepare_events(new, KEY_TIMEOUT).await;
 
         self.background.record(new);
-        store.apply(new);
+        cache.apply(new);
         Ok(())
     }
 

@@ -27,7 +27,7 @@ use super::contact::{LEADER_TIMEOUT, LeaderContact};
 use super::keyspace::Keyspace;
 use super::position::Position;
 use crate::error::StoreError;
-use crate::inner::StoreInner;
+use crate::inner::CacheInner;
 use crate::txn::{CommitOutcome, Txn};
 
 /// Maximum transactions per message. The store proposes them together.
@@ -170,7 +170,7 @@ impl TxnWriter {
         &self,
         mut txn: Txn,
         deadline: Instant,
-        store: &StoreInner,
+        cache: &CacheInner,
     ) -> Result<CommitOutcome, StoreError> {
         if deadline <= Instant::now() {
             return Err(StoreError::Deadline);
@@ -190,13 +190,13 @@ impl TxnWriter {
         }
 
         if let Some(Ok(outcome)) = received {
-            return to_commit_outcome(outcome, &self.keyspace, store).await;
+            return to_commit_outcome(outcome, &self.keyspace, cache).await;
         }
 
         // Once the receiver is closed, the transaction is not sent any more. A result may have arrived just before.
         receiver.close();
         if let Ok(outcome) = receiver.try_recv() {
-            return to_commit_outcome(outcome, &self.keyspace, store).await;
+            return to_commit_outcome(outcome, &self.keyspace, cache).await;
         }
 
         let last_error = self.last_error();
@@ -449,14 +449,14 @@ fn is_unknown(outcome: &Outcome) -> bool {
 async fn to_commit_outcome(
     outcome: Outcome,
     keyspace: &Keyspace,
-    store: &StoreInner,
+    cache: &CacheInner,
 ) -> Result<CommitOutcome, StoreError> {
     match outcome {
         Outcome::Committed(revision) => Ok(CommitOutcome::Committed(revision)),
         Outcome::Failed(mut failed) => {
             keyspace.map_kvs(failed.current.as_mut_slice());
-            store.context.prepare_kvs(failed.current.as_slice(), Duration::MAX).await;
-            store.conflict_outcome(failed.index as usize, failed.current, failed.revision)
+            cache.context.prepare_kvs(failed.current.as_slice(), Duration::MAX).await;
+            cache.conflict_outcome(failed.index as usize, failed.current, failed.revision)
         }
         Outcome::Rejected(rejected) => {
             let code = rejected.code();

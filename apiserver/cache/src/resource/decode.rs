@@ -99,8 +99,8 @@ impl Resource {
 
     /// Decrypts a stored value, returning its plaintext and key tag.
     fn decrypt(&self, key: &[u8], stored: &Bytes) -> Result<(Bytes, KeyTag), TransformerError> {
-        let store = self.shared.store.upgrade();
-        let Some(transformer) = store.as_ref().and_then(|store| store.transformer.get()) else {
+        let context = self.shared.context.upgrade();
+        let Some(transformer) = context.as_ref().and_then(|context| context.transformer.get()) else {
             if stored.starts_with(ENCRYPTED_PREFIX) {
                 return Err("identity transformer tried to read encrypted data".into());
             }

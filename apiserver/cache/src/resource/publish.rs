@@ -39,11 +39,11 @@ impl Resource {
         let contents = Arc::new(Contents::new(&self.spec().fields, &objects, unreadable, revision));
         let replaced = self.observed_contents();
         // Indexes that are in use must never look incomplete. Others are built in steps, for as long as they fit.
-        let store = self.shared.store.upgrade();
+        let context = self.shared.context.upgrade();
         let budget = if self.is_loaded() {
             None
         } else {
-            self.index_budget(store.as_deref())
+            self.index_budget(context.as_deref())
         };
 
         // The hub's lock is also taken by the task that applies the events of other resources, so this comes before it.
@@ -80,10 +80,10 @@ impl Resource {
 
         // Events are never refused here, and leave memory by themselves.
         if !self.may_be_uncached()
-            && let Some(store) = self.shared.store.upgrade()
+            && let Some(context) = self.shared.context.upgrade()
         {
             let prefix = &self.spec().prefix;
-            store.occupancy.record(prefix, self.weight(), removed.clone(), added.clone());
+            context.occupancy.record(prefix, self.weight(), removed.clone(), added.clone());
         }
         self.shared.pins.record(removed, added);
         removed_bytes
@@ -129,8 +129,8 @@ impl Resource {
         self.shared.event_handlers.changed(changes);
 
         self.shared.freed_bytes.fetch_add(freed_bytes, Ordering::Relaxed);
-        if let Some(store) = self.shared.store.upgrade() {
-            store.memory.record_growth(self.cached_bytes().saturating_sub(bytes_before));
+        if let Some(context) = self.shared.context.upgrade() {
+            context.memory.record_growth(self.cached_bytes().saturating_sub(bytes_before));
         }
     }
 

@@ -183,8 +183,8 @@ impl Resource {
     }
 
     fn take_away(&self, next: Residence) {
-        let Some(store) = self.shared.store.upgrade() else { return };
-        let polls_excluded = store.unloads.exclude_polls();
+        let Some(context) = self.shared.context.upgrade() else { return };
+        let polls_excluded = context.unloads.exclude_polls();
         let _writer = self.shared.writer.lock();
         if self.is_unregistered() {
             return;
@@ -192,12 +192,12 @@ impl Resource {
 
         // Requests and controllers must know of it before any index is emptied.
         let closes = matches!(next, Residence::Unloaded(_));
-        store.unloads.record_loss(&self.spec().prefix, closes);
+        context.unloads.record_loss(&self.spec().prefix, closes);
         drop(polls_excluded);
 
         self.leave_for(next, self.current_revision());
         // A list that is being sent would keep all objects in memory.
-        self.shared.pins.evict_all();
+        self.shared.pins.abort_all();
     }
 
     /// Makes a cached resource `Uncached`. Its watches go on.
@@ -244,8 +244,8 @@ impl Resource {
     fn enter(&self, next: Residence) {
         let is_absent = matches!(next, Residence::Loading(_) | Residence::Unloaded(_));
         self.shared.residence.send_replace(next);
-        if !is_absent && let Some(store) = self.shared.store.upgrade() {
-            store.unloads.record_return(&self.spec().prefix);
+        if !is_absent && let Some(context) = self.shared.context.upgrade() {
+            context.unloads.record_return(&self.spec().prefix);
         }
     }
 }

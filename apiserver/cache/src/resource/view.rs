@@ -12,7 +12,7 @@ use crate::object::Object;
 use crate::snapshot::{Snapshot, SnapshotCursor};
 use crate::watch::Scope;
 
-/// All current objects of a resource. Reads are linearizable after a [`Store::fence`](crate::Store::fence).
+/// All current objects of a resource. Reads are linearizable after a [`Cache::fence`](crate::Cache::fence).
 pub struct View<'a> {
     resource: &'a Resource,
     pub(crate) contents: Arc<Contents>,

@@ -153,8 +153,8 @@ pub(crate) struct SharedChunk {
 pub(crate) enum BucketPoll {
     /// No events yet. The waker is registered.
     Empty,
-    /// The events at the position were evicted from the ring. The watcher has missed none up to this revision.
-    Evicted {
+    /// The events at the position were trimmed from the ring. The watcher has missed none up to this revision.
+    Trimmed {
         caught_up: u64,
     },
     /// The watcher has had the last event.
@@ -235,8 +235,8 @@ impl Bucket {
         }
     }
 
-    /// Evicts the events up to `revision`, which the ring has dropped.
-    pub fn evict_through(&self, revision: u64) {
+    /// Trims the events up to `revision`, which the ring has dropped.
+    pub fn trim_through(&self, revision: u64) {
         let mut state = self.state.lock();
         while state.events.pop_front_if(|event| event.revision() <= revision).is_some() {
             state.first += 1;
@@ -296,7 +296,7 @@ impl Bucket {
             return BucketPoll::Ended(reason.clone());
         }
         if position < state.first {
-            return BucketPoll::Evicted { caught_up: state.caught_up };
+            return BucketPoll::Trimmed { caught_up: state.caught_up };
         }
 
         if position == state.end() {

@@ -116,7 +116,7 @@ impl EventCursor {
                 BucketPoll::Empty => return Poll::Pending,
                 BucketPoll::Finished => return Poll::Ready(Err(WatchError::Finished)),
                 BucketPoll::Ended(reason) => return Poll::Ready(Err(self.explain(reason))),
-                BucketPoll::Evicted { caught_up } => self.fall_behind(caught_up),
+                BucketPoll::Trimmed { caught_up } => self.fall_behind(caught_up),
                 BucketPoll::Shared(shared) => {
                     *position = shared.to;
                     self.revision = shared.revision;

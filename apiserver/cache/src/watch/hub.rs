@@ -117,7 +117,7 @@ impl Hub {
             }
         }
 
-        recent.evict(|event| buckets.evict(event));
+        recent.trim(|event| buckets.trim(event));
         self.subtotal.set(recent.ring_bytes());
 
         drop(state);
@@ -140,7 +140,7 @@ impl Hub {
     /// Like [`Hub::shrink_ring`], but keeps all events after the revision `up_to`.
     pub fn shrink_ring_through(&self, bytes: usize, up_to: u64) {
         let HubState { recent, buckets, .. } = &mut *self.state.lock();
-        recent.shrink(bytes, up_to, |event| buckets.evict(event));
+        recent.shrink(bytes, up_to, |event| buckets.trim(event));
         self.subtotal.set(recent.ring_bytes());
     }
 
@@ -200,7 +200,7 @@ impl Hub {
         (subscription, read_state())
     }
 
-    /// Moves a watcher whose next events were evicted to the end of its bucket.
+    /// Moves a watcher whose next events were trimmed to the end of its bucket.
     pub fn rejoin(&self, subscription: &mut Subscription) {
         let state = self.state.lock();
         subscription.position = subscription.bucket.end();
@@ -339,8 +339,8 @@ impl Buckets {
     }
 
     /// Drops an event that has left the ring.
-    fn evict(&self, event: &Event) {
-        self.for_each_matching(event, |bucket| bucket.evict_through(event.revision()));
+    fn trim(&self, event: &Event) {
+        self.for_each_matching(event, |bucket| bucket.trim_through(event.revision()));
     }
 
     fn for_each(&self, mut visit: impl FnMut(&Arc<Bucket>)) {

@@ -88,17 +88,17 @@ impl RecentEvents {
     }
 
     /// Drops the oldest events beyond the ring's limits.
-    pub fn evict(&mut self, evicted: impl FnMut(&Event)) {
-        self.evict_beyond(RING_BYTES_MAX, u64::MAX, evicted);
+    pub fn trim(&mut self, trimmed: impl FnMut(&Event)) {
+        self.trim_beyond(RING_BYTES_MAX, u64::MAX, trimmed);
     }
 
     /// Drops the oldest events until the ring has at most `bytes`, but none after the revision `up_to`.
-    pub fn shrink(&mut self, bytes: usize, up_to: u64, evicted: impl FnMut(&Event)) {
-        self.evict_beyond(bytes, up_to, evicted);
+    pub fn shrink(&mut self, bytes: usize, up_to: u64, trimmed: impl FnMut(&Event)) {
+        self.trim_beyond(bytes, up_to, trimmed);
         self.ring.shrink_to(2 * self.ring.len());
     }
 
-    fn evict_beyond(&mut self, bytes: usize, up_to: u64, mut evicted: impl FnMut(&Event)) {
+    fn trim_beyond(&mut self, bytes: usize, up_to: u64, mut trimmed: impl FnMut(&Event)) {
         while let Some(event) = self.ring.front()
             && event.revision() <= up_to
         {
@@ -111,7 +111,7 @@ impl RecentEvents {
 
             self.ring_bytes = debit("recent events", self.ring_bytes, event.memory_bytes());
             self.horizon = event.revision();
-            evicted(event);
+            trimmed(event);
             self.ring.pop_front();
         }
     }
@@ -124,8 +124,8 @@ impl RecentEvents {
             self.ring = older.ring;
             self.horizon = older.horizon;
             self.ring_bytes += older.ring_bytes;
-            // This evicts only events of `older`, which are in no bucket.
-            self.evict(|_| {});
+            // This trims only events of `older`, which are in no bucket.
+            self.trim(|_| {});
         }
     }
 

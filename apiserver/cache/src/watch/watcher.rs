@@ -19,7 +19,7 @@ use super::sizes::EventSizes;
 use super::{Selection, WatchError};
 use crate::namespaces::Namespaces;
 use crate::object::Object;
-use crate::pinned::{Eviction, Pinned};
+use crate::pinned::{Abort, Pinned};
 use crate::snapshot::{Snapshot, SnapshotCursor};
 
 /// A chunk ends after about this many objects or events, even if none was selected: a filter may be slow, and the
@@ -134,8 +134,8 @@ impl Watcher {
     }
 
     /// Returns a handle that reports when the watch must end because its initial events pin too much memory.
-    pub fn eviction(&self) -> Eviction {
-        self.pinned.as_ref().map(Pinned::eviction).unwrap_or_default()
+    pub fn abort(&self) -> Abort {
+        self.pinned.as_ref().map(Pinned::abort).unwrap_or_default()
     }
 
     /// Polls for the next chunk. At most one task may poll a watcher.

@@ -15,7 +15,7 @@ use futures_util::future::BoxFuture;
 use kuorum_cache::backend::{
     Backend, Caches, MemberState, PastEvents, PastKeys, PastRead, PastReader, RANGE_BYTES_MAX,
 };
-use kuorum_cache::{CommitOutcome, Expect, Resource, Room, SnapshotError, Store, StoreError, Txn};
+use kuorum_cache::{Cache, CommitOutcome, Expect, Resource, Room, SnapshotError, StoreError, Txn};
 use kuorum_proto::release::{REVISION_PER_CHANGE_LEVEL, SUPPORTED_LEVEL};
 use kuorum_proto::v1;
 use parking_lot::Mutex;
@@ -26,7 +26,7 @@ pub use lone_resource::LoneResource;
 
 const STORE_IS_ALIVE: &str = "the backend is reached through its store";
 
-/// Gives [`Store`] a backend in memory.
+/// Gives [`Cache`] a backend in memory.
 pub trait InMemory {
     /// Creates an empty store.
     fn memory() -> Self;
@@ -35,9 +35,9 @@ pub trait InMemory {
     fn memory_backend(&self) -> Option<&MemoryBackend>;
 }
 
-impl InMemory for Store {
+impl InMemory for Cache {
     fn memory() -> Self {
-        Store::with_backend(|caches| {
+        Cache::with_backend(|caches| {
             caches.set_feature_level(SUPPORTED_LEVEL).expect(STORE_IS_ALIVE);
             MemoryBackend { caches, data: Mutex::default(), released: Notify::new() }
         })

@@ -4,7 +4,7 @@ use std::ops::Deref;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kuorum_cache::{Resource, ResourceSpec, Store, Txn, value};
+use kuorum_cache::{Cache, Resource, ResourceSpec, Txn, value};
 use tokio::time::Instant;
 
 use crate::InMemory;
@@ -14,7 +14,7 @@ const JSON_START: &str = r#"{"metadata":{"#;
 
 /// A loaded resource in a store of its own. Its cache and its observers have each write when the call returns.
 pub struct LoneResource {
-    store: Store,
+    cache: Cache,
     resource: Resource,
 }
 
@@ -36,10 +36,10 @@ impl LoneResource {
     }
 
     fn start(spec: ResourceSpec) -> Self {
-        let store = Store::memory();
-        let resource = store.register(spec);
-        store.start();
-        LoneResource { store, resource }
+        let cache = Cache::memory();
+        let resource = cache.register(spec);
+        cache.start();
+        LoneResource { cache, resource }
     }
 
     /// Returns a handle for the code under test.
@@ -66,7 +66,7 @@ impl LoneResource {
 
     /// Loads the resource again, as a front-end does that has missed events.
     pub fn reload(&self) {
-        self.store
+        self.cache
             .memory_backend()
             .expect("the store is in memory")
             .reload(&self.resource);
@@ -77,7 +77,7 @@ impl LoneResource {
     }
 
     async fn commit(&self, txn: Txn) {
-        let outcome = self.store.commit(txn, Instant::now() + COMMIT_TIMEOUT).await;
+        let outcome = self.cache.commit(txn, Instant::now() + COMMIT_TIMEOUT).await;
         outcome.expect("the store has no fault");
     }
 }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use kuorum_cache::watch::{Scope, WatchError, WatchStart};
 use kuorum_cache::{
-    CachePolicy, CommitOutcome, Evictable, Expect, KeyTag, Namespaces, Resource, ResourceSpec, SnapshotError, Store,
+    Cache, CachePolicy, CommitOutcome, Evictable, Expect, KeyTag, Namespaces, Resource, ResourceSpec, SnapshotError,
     StoreError, TransformerError, Txn, ValueTransformer, value,
 };
 use kuorum_cache_testing::InMemory;
@@ -65,23 +65,23 @@ impl ValueTransformer for CaesarCipher {
 }
 
 struct Fixture {
-    store: Store,
+    cache: Cache,
     secrets: Resource,
     cipher: Arc<CaesarCipher>,
 }
 
 fn fixture(key: u8) -> Fixture {
-    let store = Store::memory();
+    let cache = Cache::memory();
     let cipher = Arc::new(CaesarCipher { key: AtomicU8::new(key) });
-    store.set_transformer(cipher.clone());
+    cache.set_transformer(cipher.clone());
 
-    let secrets = store.register(ResourceSpec {
+    let secrets = cache.register(ResourceSpec {
         prefix: SECRETS.to_owned(),
         namespaced: true,
         fields: Vec::new(),
     });
-    store.start();
-    Fixture { store, secrets, cipher }
+    cache.start();
+    Fixture { cache, secrets, cipher }
 }
 
 fn deadline() -> Instant {
@@ -99,7 +99,7 @@ impl Fixture {
     }
 
     async fn commit(&self, txn: Txn) -> u64 {
-        match self.store.commit(txn, deadline()).await.unwrap() {
+        match self.cache.commit(txn, deadline()).await.unwrap() {
             CommitOutcome::Committed(revision) => revision,
             conflict => panic!("{conflict:?}"),
         }
@@ -138,7 +138,7 @@ async fn encrypted_values_are_read_transparently() {
     // A conflict returns the current object, decrypted.
     f.create("b").await;
     let lost = f
-        .store
+        .cache
         .commit(Txn::update(f.secrets.key("default", "b"), 1, packed("b")), deadline())
         .await
         .unwrap();
@@ -176,22 +176,22 @@ async fn another_key_makes_objects_stale_and_a_missing_one_unreadable() {
     assert!(past.is_none(), "nothing was there yet: {past:?}");
 
     // The key exists, so a create conflicts and an update reports the decryption error.
-    let created = f.store.commit(Txn::create(key.clone(), packed("a")), deadline()).await.unwrap();
+    let created = f.cache.commit(Txn::create(key.clone(), packed("a")), deadline()).await.unwrap();
     assert_matches!(created, CommitOutcome::Conflict { index: 0, current: None, .. });
-    let raced = f.store.commit(Txn::update(key.clone(), 999, packed("a")), deadline()).await;
+    let raced = f.cache.commit(Txn::update(key.clone(), 999, packed("a")), deadline()).await;
     assert_matches!(raced, Err(StoreError::Unreadable { .. }));
 
     // Restore the encryption key.
     f.cipher.key.store(7, Ordering::SeqCst);
-    f.store.retry_unreadable();
+    f.cache.retry_unreadable();
     fresh.check_all_readable(Namespaces::All).unwrap();
     assert_eq!(fresh.view().unwrap().get("default", "a").unwrap().revision(), first);
 }
 
 /// Unregisters and registers the resource, which loads it from the store again.
 fn reload(f: &Fixture) -> Resource {
-    f.store.unregister(SECRETS);
-    f.store.register(f.secrets.spec().clone())
+    f.cache.unregister(SECRETS);
+    f.cache.register(f.secrets.spec().clone())
 }
 
 #[tokio::test]
@@ -246,11 +246,11 @@ async fn undecryptable_change_ends_watches_without_a_deletion_event() {
 async fn nothing_is_written_when_encryption_fails() {
     let f = fixture(u8::MAX);
     let rejected = f
-        .store
+        .cache
         .commit(Txn::create(f.secrets.key("default", "a"), packed("a")), deadline())
         .await;
     assert_matches!(rejected, Err(StoreError::EncryptionFailed(_)));
-    assert!(f.store.memory_backend().unwrap().keys(SECRETS).is_empty());
+    assert!(f.cache.memory_backend().unwrap().keys(SECRETS).is_empty());
 }
 
 #[tokio::test]
@@ -261,16 +261,16 @@ async fn an_unreadable_value_among_evicted_bodies_fails_alone_until_its_key_retu
         f.create(name).await;
     }
 
-    f.store.unregister(SECRETS);
+    f.cache.unregister(SECRETS);
     let secrets = f
-        .store
+        .cache
         .register_with(f.secrets.spec().clone(), CachePolicy::Never(Evictable::Bodies));
 
     assert_eq!(unreadable(secrets.check_readable("default", "a")), DECRYPT_ERROR);
     assert_eq!(secrets.read_all(Namespaces::All, |_| true, deadline()).await.unwrap().len(), 3);
 
     f.cipher.key.store(7, Ordering::SeqCst);
-    f.store.retry_unreadable();
+    f.cache.retry_unreadable();
     wait::until_true("the repair", async || secrets.check_all_readable(Namespaces::All).is_ok()).await;
     assert_eq!(secrets.read_all(Namespaces::All, |_| true, deadline()).await.unwrap().len(), 4);
 }

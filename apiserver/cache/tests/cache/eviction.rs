@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use futures_util::future::join_all;
 use kuorum_cache::watch::{ChunkLimits, Filter, JsonLines, Scope, WatchError, WatchStart, Watcher};
 use kuorum_cache::{
-    CachePolicy, Evictable, Growth, MemoryShares, Namespaces, Object, Resource, ResourceSpec, Store, StoreError, Txn,
+    Cache, CachePolicy, Evictable, Growth, MemoryShares, Namespaces, Object, Resource, ResourceSpec, StoreError, Txn,
     value,
 };
 use kuorum_cache_testing::{InMemory, PastReads};
@@ -16,7 +16,7 @@ use tokio::time::{Duration, Instant};
 const MEMORY_BYTES: usize = 8 << 20;
 
 struct Fixture {
-    store: Store,
+    cache: Cache,
     things: Resource,
     heap: Arc<AtomicUsize>,
 }
@@ -24,18 +24,18 @@ struct Fixture {
 impl Fixture {
     /// Has 100 objects of 1 kB.
     async fn new(policy: CachePolicy) -> Self {
-        let store = Store::memory();
+        let cache = Cache::memory();
         let heap = Arc::new(AtomicUsize::new(0));
         let metered = heap.clone();
-        store.set_heap_meter(move || metered.load(Ordering::Relaxed));
-        store.set_memory(MemoryShares::of(MEMORY_BYTES));
+        cache.set_heap_meter(move || metered.load(Ordering::Relaxed));
+        cache.set_memory(MemoryShares::of(MEMORY_BYTES));
 
         let spec = ResourceSpec {
             prefix: "/registry/g/things/".into(),
             namespaced: false,
             fields: Vec::new(),
         };
-        let fixture = Fixture { things: store.register_with(spec, policy), store, heap };
+        let fixture = Fixture { things: cache.register_with(spec, policy), cache, heap };
         for number in 0..100 {
             fixture.put(&format!("{number:02}"), 1000).await.unwrap();
         }
@@ -45,11 +45,11 @@ impl Fixture {
     async fn put(&self, name: &str, bytes: usize) -> Result<(), StoreError> {
         let json = format!(r#"{{"metadata":{{"labels":{{"n":"{name}"}}}},"data":"{}"}}"#, "x".repeat(bytes));
         let txn = Txn::new().put(self.things.key("", name), value::pack(json.as_bytes(), 13));
-        self.store.commit(txn, deadline()).await.map(drop)
+        self.cache.commit(txn, deadline()).await.map(drop)
     }
 
     async fn delete(&self, name: &str) {
-        self.store
+        self.cache
             .commit(Txn::new().delete(self.things.key("", name)), deadline())
             .await
             .unwrap();
@@ -57,16 +57,16 @@ impl Fixture {
 
     async fn watch(&self, filter: Option<Filter>) -> Watcher {
         self.things
-            .watch(WatchStart::After(self.store.revision()), Scope::default(), filter, deadline())
+            .watch(WatchStart::After(self.cache.revision()), Scope::default(), filter, deadline())
             .await
             .unwrap()
     }
 
     async fn set_heap(&self, percent: usize) {
         self.heap.store(MEMORY_BYTES * percent / 100, Ordering::Relaxed);
-        self.store.measure_heap();
-        self.store.evict_until_there_is_room().await;
-        self.store.restore_what_fits().await;
+        self.cache.measure_heap();
+        self.cache.evict_until_there_is_room().await;
+        self.cache.restore_what_fits().await;
     }
 
     /// Returns whether an ordinary and an essential write are still accepted.
@@ -77,15 +77,15 @@ impl Fixture {
             stored_bytes: 100,
             is_essential,
         };
-        [false, true].map(|is_essential| self.store.check_growth(&self.things, growth(is_essential)).is_ok())
+        [false, true].map(|is_essential| self.cache.check_growth(&self.things, growth(is_essential)).is_ok())
     }
 
     /// Measures a heap of this size, and returns whether the front-end is closed afterwards.
     fn closes_at(&self, percent: usize, request_percent: usize) -> bool {
         self.heap.store(MEMORY_BYTES * percent / 100, Ordering::Relaxed);
-        self.store.measure_heap();
-        self.store.close_if_exhausted(MEMORY_BYTES * request_percent / 100);
-        self.store.is_closed()
+        self.cache.measure_heap();
+        self.cache.close_if_exhausted(MEMORY_BYTES * request_percent / 100);
+        self.cache.is_closed()
     }
 
     async fn put_many(&self, numbers: std::ops::Range<usize>) {
@@ -95,7 +95,7 @@ impl Fixture {
     }
 
     fn reads(&self) -> PastReads {
-        self.store.memory_backend().unwrap().take_past_reads()
+        self.cache.memory_backend().unwrap().take_past_reads()
     }
 }
 
@@ -218,7 +218,7 @@ async fn only_objects_use_up_the_reserve() {
     };
     let check_at = async |percent| {
         fixture.set_heap(percent).await;
-        fixture.store.check_growth(&fixture.things, growth)
+        fixture.cache.check_growth(&fixture.things, growth)
     };
     assert_eq!([check_at(55).await, check_at(80).await], [Ok(()), Ok(())]);
     assert_matches!(check_at(85).await, Err(StoreError::HeapFull(_)));
@@ -234,7 +234,7 @@ async fn a_write_that_outruns_the_eviction_may_be_retried() {
     fixture.set_heap(50).await;
     fixture.put("large", MEMORY_BYTES / 2).await.unwrap();
     fixture.heap.store(MEMORY_BYTES * 80 / 100, Ordering::Relaxed);
-    fixture.store.measure_heap();
+    fixture.cache.measure_heap();
 
     let growth = Growth {
         namespace: "",
@@ -242,11 +242,11 @@ async fn a_write_that_outruns_the_eviction_may_be_retried() {
         stored_bytes: 100,
         is_essential: false,
     };
-    assert_matches!(fixture.store.check_growth(&fixture.things, growth), Err(StoreError::HeapFull(_)));
+    assert_matches!(fixture.cache.check_growth(&fixture.things, growth), Err(StoreError::HeapFull(_)));
 
-    fixture.store.evict_until_there_is_room().await;
+    fixture.cache.evict_until_there_is_room().await;
     fixture.set_heap(50).await;
-    assert_eq!(fixture.store.check_growth(&fixture.things, growth), Ok(()));
+    assert_eq!(fixture.cache.check_growth(&fixture.things, growth), Ok(()));
 }
 
 #[tokio::test]
@@ -285,25 +285,25 @@ async fn a_front_end_closes_only_if_eviction_cannot_help_and_opens_with_a_margin
 
         if policy != CachePolicy::Always {
             assert!(!fixture.closes_at(90, 0));
-            fixture.store.evict_until_there_is_room().await;
+            fixture.cache.evict_until_there_is_room().await;
         }
         assert!(fixture.closes_at(90, 0));
 
         assert!(fixture.things.view().is_err() && fixture.things.cached_bytes() == 0);
-        assert!(list.eviction().is_pending());
+        assert!(list.abort().is_pending());
         assert_matches!(watcher.chunk(&JsonLines, ChunkLimits::default()).await, Err(WatchError::Closed));
         assert_eq!(fixture.things.count(Namespaces::All).await, Ok(3000));
 
         let opens_at = |percent| {
             fixture.heap.store(MEMORY_BYTES * percent / 100, Ordering::Relaxed);
-            fixture.store.open_if_room(fixture.store.unload_count());
-            !fixture.store.is_closed()
+            fixture.cache.open_if_room(fixture.cache.unload_count());
+            !fixture.cache.is_closed()
         };
         assert!(!opens_at(10));
         assert_eq!(fixture.accepted(), [false, true]);
-        fixture.store.memory_backend().unwrap().reload(&fixture.things);
+        fixture.cache.memory_backend().unwrap().reload(&fixture.things);
         assert_eq!([opens_at(80), opens_at(70)], [false, true]);
-        assert_eq!(fixture.store.check_invariants(), Ok(()));
+        assert_eq!(fixture.cache.check_invariants(), Ok(()));
     }
 }
 
@@ -313,11 +313,11 @@ async fn requests_and_brief_peaks_close_nothing_and_pins_go_first() {
     fixture.put_many(100..2000).await;
     let list = fixture.things.pin(&fixture.things.view().unwrap().snapshot());
     fixture.put("00", 0).await.unwrap();
-    assert!(!fixture.closes_at(80, 0) && !list.eviction().is_pending());
+    assert!(!fixture.closes_at(80, 0) && !list.abort().is_pending());
 
-    assert!(!fixture.closes_at(95, 0) && list.eviction().is_pending());
+    assert!(!fixture.closes_at(95, 0) && list.abort().is_pending());
     fixture.put_many(2000..2500).await;
-    assert!(!fixture.closes_at(95, 0) && fixture.store.is_about_to_close());
+    assert!(!fixture.closes_at(95, 0) && fixture.cache.is_about_to_close());
     tokio::time::advance(Duration::from_secs(60)).await;
     assert!(!fixture.closes_at(95, 10) && !fixture.closes_at(95, 0));
     tokio::time::advance(Duration::from_secs(4)).await;
@@ -333,7 +333,7 @@ async fn a_front_end_compacts_its_objects_before_it_closes() {
     tokio::time::advance(Duration::from_secs(4)).await;
     assert!(!fixture.closes_at(95, 0));
 
-    fixture.store.compact_what_is_due().await;
+    fixture.cache.compact_what_is_due().await;
     assert!(fixture.closes_at(95, 0));
 }
 
@@ -371,7 +371,7 @@ async fn a_compaction_follows_many_deletions_and_goes_unnoticed() {
     let fixture = Fixture::new(CachePolicy::Always).await;
     let is_moved = async || {
         let before = fixture.things.view().unwrap().peek_key("99").unwrap();
-        fixture.store.compact_what_is_due().await;
+        fixture.cache.compact_what_is_due().await;
         let after = fixture.things.view().unwrap().peek_key("99").unwrap();
         assert_eq!((after.json(), after.revision()), (before.json(), before.revision()));
         !Arc::ptr_eq(&before, &after)
@@ -393,5 +393,5 @@ async fn a_compaction_follows_many_deletions_and_goes_unnoticed() {
 
     fixture.put("new", 0).await.unwrap();
     assert_eq!(next_events(&mut watcher).await.lines().count(), 1);
-    assert_eq!(fixture.store.check_invariants(), Ok(()));
+    assert_eq!(fixture.cache.check_invariants(), Ok(()));
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use crate::fake::{Cluster, ReadFault};
 use bytes::Bytes;
 use kuorum_cache::watch::{ChunkLimits, JsonLines, Scope, WatchError, WatchStart, Watcher};
-use kuorum_cache::{CommitOutcome, Config, Resource, ResourceSpec, Store, StoreError, Txn, value};
+use kuorum_cache::{Cache, CommitOutcome, Config, Resource, ResourceSpec, StoreError, Txn, value};
 use kuorum_cache_testing::InMemory;
 use kuorum_test_support::wait;
 use tokio::time::{Instant, timeout_at};
@@ -27,18 +27,18 @@ pub fn packed(name: &str) -> Bytes {
     value::pack(json.as_bytes(), r#"{"metadata":{"#.len() as u32)
 }
 
-pub fn front_end(cluster: &Cluster) -> (Store, Resource) {
+pub fn front_end(cluster: &Cluster) -> (Cache, Resource) {
     let members = (0..3).map(Cluster::url).collect();
     let connect = cluster.clone();
-    let store = Store::connect(Config::new(members, move |url| connect.clone().connect(url)));
+    let cache = Cache::connect(Config::new(members, move |url| connect.clone().connect(url)));
     let spec = ResourceSpec {
         prefix: "/registry/core/things/".into(),
         namespaced: false,
         fields: Vec::new(),
     };
-    let resource = store.register(spec);
-    store.start();
-    (store, resource)
+    let resource = cache.register(spec);
+    cache.start();
+    (cache, resource)
 }
 
 pub async fn watch(resource: &Resource, start: WatchStart) -> Watcher {
@@ -78,12 +78,12 @@ async fn loads_watches_and_reads_past_revisions() {
     for i in 0..10 {
         cluster.put(&format!("/registry/core/things/a{i}"), packed(&format!("a{i}")));
     }
-    let (store, resource) = front_end(&cluster);
-    store.wait_ready().await;
+    let (cache, resource) = front_end(&cluster);
+    cache.wait_ready().await;
     assert_eq!(resource.view().unwrap().snapshot().len(), 10);
 
     let revision = cluster.put("/registry/core/things/b", packed("b"));
-    assert_eq!(store.fence(deadline()).await, Ok(revision));
+    assert_eq!(cache.fence(deadline()).await, Ok(revision));
     assert_eq!(resource.view().unwrap().get("", "b").unwrap().revision(), revision);
 
     // Older than anything in memory.
@@ -97,8 +97,8 @@ async fn loads_watches_and_reads_past_revisions() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nothing_is_lost_or_doubled_under_broken_connections() {
     let cluster = Cluster::new();
-    let (store, resource) = front_end(&cluster);
-    store.wait_ready().await;
+    let (cache, resource) = front_end(&cluster);
+    cache.wait_ready().await;
 
     let mut watcher = watch(&resource, WatchStart::After(0)).await;
     let done = Arc::new(AtomicBool::new(false));
@@ -120,7 +120,7 @@ async fn nothing_is_lost_or_doubled_under_broken_connections() {
 
     let mut tasks = Vec::new();
     for writer in 0..8 {
-        let store = store.clone();
+        let cache = cache.clone();
         let resource = resource.clone();
         let done = done.clone();
         tasks.push(tokio::spawn(async move {
@@ -128,14 +128,14 @@ async fn nothing_is_lost_or_doubled_under_broken_connections() {
             while !done.load(Ordering::SeqCst) {
                 let name = format!("w{writer}-{}", committed.len());
                 // Applied a second time, a create would be a conflict.
-                match store
+                match cache
                     .commit(Txn::create(resource.key("", &name), packed(&name)), deadline())
                     .await
                 {
                     Ok(CommitOutcome::Committed(revision)) => drop(committed.insert(name.clone(), revision)),
                     other => panic!("{name}: {other:?}"),
                 }
-                assert!(store.fence(deadline()).await.is_ok());
+                assert!(cache.fence(deadline()).await.is_ok());
                 assert!(resource.view().unwrap().get("", &name).is_some());
             }
             committed
@@ -159,22 +159,22 @@ async fn nothing_is_lost_or_doubled_under_broken_connections() {
 #[tokio::test(start_paused = true)]
 async fn requests_fail_without_quorum_and_recover() {
     let cluster = Cluster::new();
-    let (store, resource) = front_end(&cluster);
-    store.wait_ready().await;
+    let (cache, resource) = front_end(&cluster);
+    cache.wait_ready().await;
     cluster.set_down(&[0, 1, 2]);
 
     let short = || Instant::now() + Duration::from_millis(200);
     let create = |name: &str| Txn::create(resource.key("", name), packed(name));
-    let rejected = store.commit(create("a"), short()).await;
+    let rejected = cache.commit(create("a"), short()).await;
     // The stream may have been open when it broke.
     assert_matches!(rejected, Err(StoreError::Unavailable(_) | StoreError::OutcomeUnknown(_)));
-    assert_matches!(store.commit(create("b"), short()).await, Err(StoreError::Unavailable(_)));
-    assert_matches!(store.fence(short()).await, Err(StoreError::Unavailable(_)));
+    assert_matches!(cache.commit(create("b"), short()).await, Err(StoreError::Unavailable(_)));
+    assert_matches!(cache.fence(short()).await, Err(StoreError::Unavailable(_)));
 
     // A rejected transaction is not applied later.
     cluster.set_down(&[]);
-    assert_matches!(store.commit(create("c"), deadline()).await, Ok(CommitOutcome::Committed(_)));
-    store.fence(deadline()).await.unwrap();
+    assert_matches!(cache.commit(create("c"), deadline()).await, Ok(CommitOutcome::Committed(_)));
+    cache.fence(deadline()).await.unwrap();
     assert!(resource.view().unwrap().get("", "b").is_none());
     assert!(resource.view().unwrap().get("", "c").is_some());
 }
@@ -182,14 +182,14 @@ async fn requests_fail_without_quorum_and_recover() {
 #[tokio::test(start_paused = true)]
 async fn lost_response_is_retried_or_reported_unknown() {
     let cluster = Cluster::new();
-    let (store, resource) = front_end(&cluster);
-    store.wait_ready().await;
+    let (cache, resource) = front_end(&cluster);
+    cache.wait_ready().await;
     cluster.drop_responses(true);
     let create = |name: &str| Txn::create(resource.key("", name), packed(name));
-    let lost = store.commit(create("a"), Instant::now() + Duration::from_millis(300)).await;
+    let lost = cache.commit(create("a"), Instant::now() + Duration::from_millis(300)).await;
     assert_matches!(lost, Err(StoreError::OutcomeUnknown(_)));
 
-    let (retried, _) = tokio::join!(store.commit(create("b"), deadline()), async {
+    let (retried, _) = tokio::join!(cache.commit(create("b"), deadline()), async {
         wait::until_true("a retry", async || cluster.duplicate_count() > 0).await;
         cluster.drop_responses(false);
     });
@@ -201,8 +201,8 @@ async fn a_long_history_is_read_in_batches_from_a_member_that_ignores_their_limi
     let cluster = Cluster::new();
     let large = packed(&"a".repeat(200_000));
     let written: Vec<_> = (0..10).map(|_| cluster.put("/registry/core/things/a", large.clone())).collect();
-    let (store, resource) = front_end(&cluster);
-    store.wait_ready().await;
+    let (cache, resource) = front_end(&cluster);
+    cache.wait_ready().await;
     let seen = read(&mut watch(&resource, WatchStart::After(0)).await, 10).await;
     assert_eq!(seen.into_iter().map(|(_, _, revision)| revision).collect::<Vec<_>>(), written);
 }
@@ -211,8 +211,8 @@ async fn a_long_history_is_read_in_batches_from_a_member_that_ignores_their_limi
 async fn compacted_events_cause_relist() {
     let cluster = Cluster::new();
     cluster.put("/registry/core/things/a", packed("a"));
-    let (store, resource) = front_end(&cluster);
-    store.wait_ready().await;
+    let (cache, resource) = front_end(&cluster);
+    cache.wait_ready().await;
     let mut watcher = watch(&resource, WatchStart::State).await;
     assert_eq!(read(&mut watcher, 1).await.len(), 1);
 
@@ -224,7 +224,7 @@ async fn compacted_events_cause_relist() {
 
     // The watcher missed events, so it expires.
     assert_matches!(end_of(&mut watcher).await, WatchError::Expired { .. });
-    assert_eq!(store.fence(deadline()).await, Ok(last));
+    assert_eq!(cache.fence(deadline()).await, Ok(last));
     assert_eq!(resource.view().unwrap().snapshot().len(), 6);
 
     let old = resource.watch(WatchStart::After(2), Scope::default(), None, deadline()).await;
@@ -236,17 +236,17 @@ fn spec(prefix: &str) -> ResourceSpec {
 }
 
 /// Registers a resource on a running store while writing to it continuously.
-async fn register_under_load(store: &Store) {
+async fn register_under_load(cache: &Cache) {
     const PREFIX: &str = "/registry/example.com/widgets/";
     let create =
-        |i: u64| store.commit(Txn::create(format!("{PREFIX}w{i:04}"), packed(&format!("w{i:04}"))), deadline());
+        |i: u64| cache.commit(Txn::create(format!("{PREFIX}w{i:04}"), packed(&format!("w{i:04}"))), deadline());
     for i in 0..20 {
         create(i).await.unwrap();
     }
 
     // A resource is loaded at the cache's revision, which may trail an acknowledged write.
-    store.fence(deadline()).await.unwrap();
-    let resource = store.register(spec(PREFIX));
+    cache.fence(deadline()).await.unwrap();
+    let resource = cache.register(spec(PREFIX));
     let writes = async {
         for i in 20..200 {
             create(i).await.unwrap();
@@ -261,7 +261,7 @@ async fn register_under_load(store: &Store) {
         watch(&resource, WatchStart::After(snapshot.revision())).await
     };
     let ((), mut watcher) = tokio::join!(writes, load);
-    store.fence(deadline()).await.unwrap();
+    cache.fence(deadline()).await.unwrap();
     let all: Vec<_> = resource
         .view()
         .unwrap()
@@ -278,10 +278,10 @@ async fn register_under_load(store: &Store) {
     assert!(names.is_sorted() && names.iter().all(Option::is_some));
 
     // Registering again returns the same resource. Unregistering ends its watches and allows a new registration.
-    assert_eq!(store.register(spec(PREFIX)).view().unwrap().snapshot().len(), 200);
-    store.unregister(PREFIX);
+    assert_eq!(cache.register(spec(PREFIX)).view().unwrap().snapshot().len(), 200);
+    cache.unregister(PREFIX);
     assert_eq!(end_of(&mut watcher).await, WatchError::Finished);
-    let reregistered = store.register(spec(PREFIX));
+    let reregistered = cache.register(spec(PREFIX));
     reregistered.wait_loaded(deadline()).await.unwrap();
     assert_eq!(reregistered.view().unwrap().snapshot().len(), 200);
 }
@@ -289,10 +289,10 @@ async fn register_under_load(store: &Store) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_resource_may_be_registered_late() {
     let cluster = Cluster::new();
-    let (store, _) = front_end(&cluster);
-    store.wait_ready().await;
-    register_under_load(&store).await;
-    let memory = Store::memory();
+    let (cache, _) = front_end(&cluster);
+    cache.wait_ready().await;
+    register_under_load(&cache).await;
+    let memory = Cache::memory();
     memory.start();
     register_under_load(&memory).await;
 }
@@ -300,22 +300,22 @@ async fn a_resource_may_be_registered_late() {
 #[tokio::test(start_paused = true)]
 async fn a_lost_quorum_is_noticed_without_any_request() {
     let cluster = Cluster::new();
-    let (store, _) = front_end(&cluster);
-    store.wait_ready().await;
-    assert!(store.available());
+    let (cache, _) = front_end(&cluster);
+    cache.wait_ready().await;
+    assert!(cache.available());
 
     cluster.set_down(&[0, 1, 2]);
-    wait::until_true("the loss of the quorum", async || !store.available()).await;
+    wait::until_true("the loss of the quorum", async || !cache.available()).await;
     // Requests now fail without waiting for their deadline.
-    assert_matches!(store.fence(deadline()).await, Err(StoreError::Unavailable(_)));
+    assert_matches!(cache.fence(deadline()).await, Err(StoreError::Unavailable(_)));
 
-    let rejected = store
+    let rejected = cache
         .commit(Txn::create("/registry/core/things/a", packed("a")), deadline())
         .await;
     assert_matches!(rejected, Err(StoreError::Unavailable(_)));
     cluster.set_down(&[]);
-    wait::until_true("a fence", async || store.fence(deadline()).await.is_ok()).await;
-    assert!(store.available());
+    wait::until_true("a fence", async || cache.fence(deadline()).await.is_ok()).await;
+    assert!(cache.available());
 }
 
 #[tokio::test(start_paused = true)]
@@ -323,10 +323,10 @@ async fn reads_in_flight_move_on_from_a_member_that_fails_or_hangs() {
     for fault in [ReadFault::Fail, ReadFault::Hang] {
         let cluster = Cluster::new();
         let [first, last] = ["a", "b"].map(|name| cluster.put(&format!("/registry/core/things/{name}"), packed(name)));
-        let (store, resource) = front_end(&cluster);
-        store.wait_ready().await;
+        let (cache, resource) = front_end(&cluster);
+        cache.wait_ready().await;
         cluster.break_reads(cluster.session_member(), fault);
-        let (fenced, mut watcher) = tokio::join!(store.fence(deadline()), watch(&resource, WatchStart::After(first)));
+        let (fenced, mut watcher) = tokio::join!(cache.fence(deadline()), watch(&resource, WatchStart::After(first)));
         assert_eq!(fenced, Ok(last));
         assert_eq!(read(&mut watcher, 1).await, [("ADDED".to_owned(), "b".to_owned(), last)]);
     }
@@ -335,34 +335,34 @@ async fn reads_in_flight_move_on_from_a_member_that_fails_or_hangs() {
 #[tokio::test(start_paused = true)]
 async fn store_is_unavailable_while_only_writes_work() {
     let cluster = Cluster::new();
-    let (store, _) = front_end(&cluster);
-    store.wait_ready().await;
+    let (cache, _) = front_end(&cluster);
+    cache.wait_ready().await;
     (0..3).for_each(|member| cluster.break_reads(member, ReadFault::Hang));
     wait::until_true("the store to be unavailable", async || {
-        store
+        cache
             .commit(Txn::new().put("/registry/core/things/a".to_owned(), packed("a")), deadline())
             .await
             .unwrap();
-        !store.available()
+        !cache.available()
     })
     .await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn past_snapshot_is_not_reused_before_a_deletion() {
-    let store = Store::memory();
-    let resource = store.register(ResourceSpec {
+    let cache = Cache::memory();
+    let resource = cache.register(ResourceSpec {
         prefix: "/registry/core/things/".into(),
         namespaced: false,
         fields: Vec::new(),
     });
-    store.start();
+    cache.start();
 
     let key = "/registry/core/things/a";
     let mut revisions = Vec::new();
     for txn in [Txn::create(key, packed("a")), Txn::new().delete(key), Txn::create(key, packed("a"))] {
-        store.commit(txn, deadline()).await.unwrap();
-        revisions.push(store.revision());
+        cache.commit(txn, deadline()).await.unwrap();
+        revisions.push(cache.revision());
     }
     assert_eq!(resource.snapshot_at(revisions[1], deadline()).await.unwrap().len(), 0);
     assert_eq!(resource.snapshot_at(revisions[0], deadline()).await.unwrap().len(), 1);
@@ -372,9 +372,9 @@ async fn past_snapshot_is_not_reused_before_a_deletion() {
 async fn a_session_that_began_at_a_follower_moves_to_the_leader() {
     let cluster = Cluster::new();
     cluster.set_leader(2);
-    let (store, _) = front_end(&cluster);
+    let (cache, _) = front_end(&cluster);
     wait::until_true("a session with the leader", async || {
-        store
+        cache
             .commit(Txn::new().put("/registry/core/things/a".to_owned(), packed("a")), deadline())
             .await
             .unwrap();

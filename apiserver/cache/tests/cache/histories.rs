@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kuorum_cache::watch::{ChunkLimits, JsonLines, Scope, WatchError, WatchStart, Watcher};
-use kuorum_cache::{Config, Resource, ResourceSpec, SnapshotError, Store, StoreError, Txn, value};
+use kuorum_cache::{Cache, Config, Resource, ResourceSpec, SnapshotError, StoreError, Txn, value};
 use tokio::time::Instant;
 
 use crate::fake::Cluster;
@@ -22,26 +22,26 @@ fn object() -> Bytes {
 }
 
 /// Returns a store with one member and two objects, a front-end that has loaded them, and an idle watch.
-async fn start() -> (Cluster, Store, Resource, Watcher) {
+async fn start() -> (Cluster, Cache, Resource, Watcher) {
     let cluster = Cluster::new();
     cluster.put(KEPT, object());
     let revision = cluster.put(LOST, object());
     let connect = cluster.clone();
-    let store = Store::connect(Config::new(vec![Cluster::url(0)], move |url| connect.clone().connect(url)));
+    let cache = Cache::connect(Config::new(vec![Cluster::url(0)], move |url| connect.clone().connect(url)));
     let spec = ResourceSpec {
         prefix: "/registry/core/things/".into(),
         namespaced: false,
         fields: Vec::new(),
     };
-    let resource = store.register(spec);
-    store.start();
-    store.wait_ready().await;
+    let resource = cache.register(spec);
+    cache.start();
+    cache.wait_ready().await;
 
     let watcher = resource
         .watch(WatchStart::After(revision), Scope::default(), None, deadline())
         .await
         .unwrap();
-    (cluster, store, resource, watcher)
+    (cluster, cache, resource, watcher)
 }
 
 async fn assert_expires(mut watcher: Watcher) {
@@ -51,14 +51,14 @@ async fn assert_expires(mut watcher: Watcher) {
 
 #[tokio::test(start_paused = true)]
 async fn nothing_of_the_old_history_outlives_a_restore() {
-    let (cluster, store, resource, watcher) = start().await;
+    let (cluster, cache, resource, watcher) = start().await;
     let first_page = resource.view().unwrap().snapshot();
     resource.retain(&first_page);
-    let old_revision = store.revision();
+    let old_revision = cache.revision();
     cluster.set_down(&[0]);
 
     // The transaction is queued at the first poll, before the member is back.
-    let in_flight = store.commit(Txn::create("/registry/core/things/in-flight", object()), deadline());
+    let in_flight = cache.commit(Txn::create("/registry/core/things/in-flight", object()), deadline());
     let (outcome, ()) = tokio::join!(biased; in_flight, async {
         cluster.restore(&[KEPT], 1000);
         cluster.set_down(&[]);
@@ -66,11 +66,11 @@ async fn nothing_of_the_old_history_outlives_a_restore() {
     assert_matches!(outcome, Err(StoreError::Unavailable(_) | StoreError::OutcomeUnknown(_)));
 
     assert_expires(watcher).await;
-    store
+    cache
         .commit(Txn::create("/registry/core/things/new", object()), deadline())
         .await
         .unwrap();
-    assert_eq!(store.fence(deadline()).await, Ok(1001));
+    assert_eq!(cache.fence(deadline()).await, Ok(1001));
 
     let snapshot = resource.view().unwrap().snapshot();
     assert_eq!(snapshot.iter().map(|object| object.key()).collect::<Vec<_>>(), ["kept", "new"]);
@@ -80,32 +80,32 @@ async fn nothing_of_the_old_history_outlives_a_restore() {
 
 #[tokio::test(start_paused = true)]
 async fn front_end_is_out_of_service_while_the_store_lacks_what_it_has_seen() {
-    let (cluster, store, resource, watcher) = start().await;
+    let (cluster, cache, resource, watcher) = start().await;
     cluster.set_rolled_back(true);
     cluster.disconnect(0);
     assert_expires(watcher).await;
-    assert!(!store.ready());
+    assert!(!cache.ready());
 
     cluster.set_rolled_back(false);
     cluster.restore(&[KEPT], 1000);
-    tokio::time::timeout_at(deadline(), store.wait_ready()).await.unwrap();
-    assert_eq!((store.revision(), resource.view().unwrap().snapshot().len()), (1000, 1));
+    tokio::time::timeout_at(deadline(), cache.wait_ready()).await.unwrap();
+    assert_eq!((cache.revision(), resource.view().unwrap().snapshot().len()), (1000, 1));
 }
 
 #[tokio::test(start_paused = true)]
 async fn only_the_revisions_that_the_store_has_skipped_expire() {
-    let (cluster, store, resource, mut resumed) = start().await;
+    let (cluster, cache, resource, mut resumed) = start().await;
     let watch = async |revision| {
         resource
             .watch(WatchStart::After(revision), Scope::default(), None, deadline())
             .await
     };
-    let kept = store.revision();
+    let kept = cache.revision();
     let lost = kept + 10;
     let mut early = watch(lost).await.unwrap();
 
     cluster.skip_to(1000);
-    assert!(store.wait_for_revision(cluster.put(KEPT, object()), deadline()).await);
+    assert!(cache.wait_for_revision(cluster.put(KEPT, object()), deadline()).await);
 
     assert_eq!(early.synced_revision(), None, "a bookmark would carry the client across");
     assert_expires(early).await;

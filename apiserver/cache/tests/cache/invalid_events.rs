@@ -22,20 +22,20 @@ fn put_at(revision: u64) -> v1::Event {
 async fn assert_reloads_without(revisions: &[u64]) {
     let cluster = Cluster::new();
     cluster.put(THING, packed("a"));
-    let (store, resource) = front_end(&cluster);
-    store.wait_ready().await;
+    let (cache, resource) = front_end(&cluster);
+    cache.wait_ready().await;
 
     cluster.put("/registry/core/others/b", packed("b"));
-    assert_eq!(store.fence(deadline()).await, Ok(2));
+    assert_eq!(cache.fence(deadline()).await, Ok(2));
     let mut watcher = watch(&resource, WatchStart::After(1)).await;
 
     cluster.forge_events(revisions.iter().copied().map(put_at).collect());
     let next = timeout_at(deadline(), watcher.chunk(&JsonLines, ChunkLimits::default())).await;
     assert_eq!(next.unwrap(), Err(WatchError::Closed));
 
-    assert_eq!(store.fence(deadline()).await, Ok(2));
+    assert_eq!(cache.fence(deadline()).await, Ok(2));
     assert_eq!(resource.view().unwrap().get_key("a").unwrap().revision(), 1);
-    assert_eq!(store.check_invariants(), Ok(()));
+    assert_eq!(cache.check_invariants(), Ok(()));
 }
 
 #[tokio::test(start_paused = true)]
@@ -52,8 +52,8 @@ async fn an_event_that_arrives_after_its_fence_is_not_applied() {
 async fn a_duplicate_is_skipped_and_watches_go_on() {
     let cluster = Cluster::new();
     let first = cluster.put(THING, packed("a"));
-    let (store, resource) = front_end(&cluster);
-    store.wait_ready().await;
+    let (cache, resource) = front_end(&cluster);
+    cache.wait_ready().await;
     let mut watcher = watch(&resource, WatchStart::After(first)).await;
 
     cluster.forge_events(vec![put_at(first)]);

@@ -4,7 +4,7 @@ use std::task::{Context, Poll, Waker};
 
 use futures_util::future::join_all;
 use kuorum_cache::watch::{ChunkLimits, EventType, Format, Scope, WatchError, WatchStart, Watcher};
-use kuorum_cache::{Field, Object, Resource, ResourceSpec, Store, Txn, value};
+use kuorum_cache::{Cache, Field, Object, Resource, ResourceSpec, Txn, value};
 use kuorum_cache_testing::{InMemory, MemoryBackend};
 use tokio::time::{Duration, Instant, timeout, timeout_at};
 
@@ -14,7 +14,7 @@ const LARGE: usize = 100 << 10;
 /// More events than any test writes. It ends a loop that never waits, in which the paused clock reaches no deadline.
 const EVENTS_MAX: usize = 1000;
 
-struct Fixture(Store);
+struct Fixture(Cache);
 
 fn deadline() -> Instant {
     Instant::now() + Duration::from_secs(60)
@@ -22,9 +22,9 @@ fn deadline() -> Instant {
 
 impl Fixture {
     fn new() -> Self {
-        let store = Store::memory();
-        store.start();
-        Fixture(store)
+        let cache = Cache::memory();
+        cache.start();
+        Fixture(cache)
     }
 
     fn backend(&self) -> &MemoryBackend {
@@ -97,9 +97,9 @@ async fn drain(watcher: &mut Watcher) -> Vec<u64> {
 
 #[tokio::test(start_paused = true)]
 async fn kubelets_share_one_pass_and_then_read_only_their_own_events() {
-    let cache = Fixture::new();
-    cache.churn(300, 100, LARGE).await;
-    let mut watchers = join_all((0..500).map(|node| cache.watch(0, Some(node)))).await;
+    let fixture = Fixture::new();
+    fixture.churn(300, 100, LARGE).await;
+    let mut watchers = join_all((0..500).map(|node| fixture.watch(0, Some(node)))).await;
 
     for (node, seen) in (0..).zip(join_all(watchers.iter_mut().map(drain)).await) {
         assert_eq!(
@@ -113,40 +113,40 @@ async fn kubelets_share_one_pass_and_then_read_only_their_own_events() {
     }
     assert!(watchers.iter_mut().all(|watcher| watcher.synced_revision() == Some(300)));
 
-    let reads = cache.backend().take_past_reads();
+    let reads = fixture.backend().take_past_reads();
     assert!(reads.rows < 2 * 300 && reads.concurrent_max <= 32, "{reads:?}");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_history_that_fits_into_the_ring_is_read_once() {
-    let cache = Fixture::new();
-    cache.churn(50, 10, 10).await;
-    let mut watchers = join_all((0..50).rev().map(|after| cache.watch(after, None))).await;
+    let fixture = Fixture::new();
+    fixture.churn(50, 10, 10).await;
+    let mut watchers = join_all((0..50).rev().map(|after| fixture.watch(after, None))).await;
     for (after, seen) in (0..50).rev().zip(join_all(watchers.iter_mut().map(drain)).await) {
         assert_eq!(seen, Vec::from_iter(after + 1..=50));
     }
-    assert_eq!(cache.backend().take_past_reads().rows, 50);
+    assert_eq!(fixture.backend().take_past_reads().rows, 50);
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_informer_reads_the_history_once_and_at_its_own_pace() {
-    let cache = Fixture::new();
-    cache.churn(200, 1, LARGE).await;
-    let mut watcher = cache.watch(0, None).await;
+    let fixture = Fixture::new();
+    fixture.churn(200, 1, LARGE).await;
+    let mut watcher = fixture.watch(0, None).await;
     assert_eq!(next(&mut watcher).await, Ok(1));
-    assert_eq!((cache.backend().take_past_reads().rows, watcher.synced_revision()), (6, None));
+    assert_eq!((fixture.backend().take_past_reads().rows, watcher.synced_revision()), (6, None));
     assert_eq!(drain(&mut watcher).await, Vec::from_iter(2..=200));
-    assert_eq!(cache.backend().take_past_reads().rows, 194);
+    assert_eq!(fixture.backend().take_past_reads().rows, 194);
 }
 
 #[tokio::test(start_paused = true)]
 async fn stalled_watchers_hold_few_large_batches_and_no_turn() {
-    let cache = Fixture::new();
-    cache.pods();
-    cache.churn(200, 1, LARGE).await;
+    let fixture = Fixture::new();
+    fixture.pods();
+    fixture.churn(200, 1, LARGE).await;
 
     // Watchers at the same revision would share their read.
-    let mut stalled = join_all((1..=100).map(|after| cache.watch(after, None))).await;
+    let mut stalled = join_all((1..=100).map(|after| fixture.watch(after, None))).await;
     for watcher in &mut stalled {
         assert!(
             watcher
@@ -154,30 +154,30 @@ async fn stalled_watchers_hold_few_large_batches_and_no_turn() {
                 .is_pending()
         );
     }
-    assert_eq!(drain(&mut cache.watch(0, None).await).await.len(), 200);
+    assert_eq!(drain(&mut fixture.watch(0, None).await).await.len(), 200);
 
-    let reads = cache.backend().take_past_reads();
+    let reads = fixture.backend().take_past_reads();
     assert_eq!(reads.rows - reads.requests, 32 * 5, "32 batches have six events, and the others one");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_watcher_that_pauses_within_a_transaction_misses_nothing() {
-    let cache = Fixture::new();
-    cache.backend().share_revisions();
-    let mut watcher = cache.watch(0, None).await;
+    let fixture = Fixture::new();
+    fixture.backend().share_revisions();
+    let mut watcher = fixture.watch(0, None).await;
     for first in [1, 102] {
-        cache.put(&[0, 1, 2], LARGE).await;
+        fixture.put(&[0, 1, 2], LARGE).await;
         assert_eq!(next(&mut watcher).await, Ok(first));
-        cache.churn(100, 1, LARGE).await;
+        fixture.churn(100, 1, LARGE).await;
         assert_eq!(drain(&mut watcher).await, Vec::from_iter([first].into_iter().chain(first..=first + 100)));
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_converting_watcher_is_shown_each_missed_object_before_its_event() {
-    let cache = Fixture::new();
-    let mut watcher = cache.watch(0, None).await;
-    cache.churn(100, 1, LARGE).await;
+    let fixture = Fixture::new();
+    let mut watcher = fixture.watch(0, None).await;
+    fixture.churn(100, 1, LARGE).await;
 
     let mut staged = Vec::new();
     let mut delivered = Vec::new();
@@ -197,12 +197,12 @@ async fn a_converting_watcher_is_shown_each_missed_object_before_its_event() {
 
 #[tokio::test(start_paused = true)]
 async fn only_the_compaction_of_a_missed_event_expires_a_watcher() {
-    let cache = Fixture::new();
-    let mut overtaken = cache.watch(0, Some(0)).await;
-    let mut unaffected = cache.watch(0, Some(1)).await;
-    cache.churn(2, 2, 10).await;
-    cache.churn(100, 1, LARGE).await;
-    cache.backend().compact(1);
+    let fixture = Fixture::new();
+    let mut overtaken = fixture.watch(0, Some(0)).await;
+    let mut unaffected = fixture.watch(0, Some(1)).await;
+    fixture.churn(2, 2, 10).await;
+    fixture.churn(100, 1, LARGE).await;
+    fixture.backend().compact(1);
     assert_eq!(next(&mut overtaken).await, Err(WatchError::Expired { requested: 0, oldest: 1 }));
     assert_eq!(drain(&mut unaffected).await, [2]);
 }
@@ -210,24 +210,24 @@ async fn only_the_compaction_of_a_missed_event_expires_a_watcher() {
 #[tokio::test(start_paused = true)]
 async fn a_watcher_waits_for_an_unavailable_store() {
     for node in [None, Some(0)] {
-        let cache = Fixture::new();
-        cache.churn(3, 1, 10).await;
-        cache.backend().set_reads_unavailable(true);
-        let mut watcher = cache.watch(0, node).await;
+        let fixture = Fixture::new();
+        fixture.churn(3, 1, 10).await;
+        fixture.backend().set_reads_unavailable(true);
+        let mut watcher = fixture.watch(0, node).await;
         assert_eq!((drain(&mut watcher).await, watcher.synced_revision()), (Vec::new(), None));
-        assert!(cache.backend().take_past_reads().requests <= 31);
+        assert!(fixture.backend().take_past_reads().requests <= 31);
 
-        cache.backend().set_reads_unavailable(false);
+        fixture.backend().set_reads_unavailable(false);
         assert_eq!(drain(&mut watcher).await, [1, 2, 3]);
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn dropping_a_cache_ends_its_watches_after_their_events() {
-    let cache = Fixture::new();
-    cache.churn(3, 1, 10).await;
-    let watchers = [(cache.watch(0, None).await, vec![1, 2, 3]), (cache.watch(3, None).await, Vec::new())];
-    cache.0.unregister(PODS);
+    let fixture = Fixture::new();
+    fixture.churn(3, 1, 10).await;
+    let watchers = [(fixture.watch(0, None).await, vec![1, 2, 3]), (fixture.watch(3, None).await, Vec::new())];
+    fixture.0.unregister(PODS);
     for (mut watcher, expected) in watchers {
         let mut delivered = Vec::new();
         let end = loop {
@@ -242,10 +242,10 @@ async fn dropping_a_cache_ends_its_watches_after_their_events() {
 
 #[tokio::test(start_paused = true)]
 async fn the_last_events_are_not_kept_for_a_watcher_that_stalls() {
-    let cache = Fixture::new();
-    let mut watcher = cache.watch(0, None).await;
-    cache.churn(3, 1, 10).await;
-    cache.0.unregister(PODS);
+    let fixture = Fixture::new();
+    let mut watcher = fixture.watch(0, None).await;
+    fixture.churn(3, 1, 10).await;
+    fixture.0.unregister(PODS);
     tokio::time::sleep(Duration::from_secs(121)).await;
     assert_eq!(next(&mut watcher).await, Err(WatchError::Closed));
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc};
 
 use kuorum_cache::{
-    CachePolicy, Config, Evictable, MemoryShares, Namespaces, Object, Observer, Resource, ResourceSpec, Store, value,
+    Cache, CachePolicy, Config, Evictable, MemoryShares, Namespaces, Object, Observer, Resource, ResourceSpec, value,
 };
 use kuorum_test_support::wait;
 use parking_lot::Mutex;
@@ -18,34 +18,34 @@ const LEASES: &str = "/registry/core/leases/";
 const SECRETS: &str = "/registry/core/secrets/";
 const PODS: &str = "/registry/core/pods/";
 
-fn register(store: &Store, prefix: &str) -> Resource {
-    store.register(ResourceSpec { prefix: prefix.into(), namespaced: false, fields: Vec::new() })
+fn register(cache: &Cache, prefix: &str) -> Resource {
+    cache.register(ResourceSpec { prefix: prefix.into(), namespaced: false, fields: Vec::new() })
 }
 
 fn put(cluster: &Cluster, prefix: &str, name: &str) -> u64 {
     cluster.put(&format!("{prefix}{name}"), packed(name))
 }
 
-fn connect(cluster: &Cluster) -> Store {
+fn connect(cluster: &Cluster) -> Cache {
     let cluster = cluster.clone();
-    Store::connect(Config::new((0..3).map(Cluster::url).collect(), move |url| cluster.clone().connect(url)))
+    Cache::connect(Config::new((0..3).map(Cluster::url).collect(), move |url| cluster.clone().connect(url)))
 }
 
 /// Starts a front-end whose member has read the Pods `a` and `b`, and does not send them.
-async fn loading_pods() -> (Cluster, Store, Resource) {
+async fn loading_pods() -> (Cluster, Cache, Resource) {
     let cluster = Cluster::new();
     for (prefix, name) in [(LEASES, "old"), (PODS, "a"), (PODS, "b")] {
         put(&cluster, prefix, name);
     }
 
     cluster.hold_range(Some(PODS));
-    let store = connect(&cluster);
-    let [_, pods] = [LEASES, PODS].map(|prefix| register(&store, prefix));
-    store.defer(&[PODS]);
-    store.start();
-    store.wait_ready().await;
+    let cache = connect(&cluster);
+    let [_, pods] = [LEASES, PODS].map(|prefix| register(&cache, prefix));
+    cache.defer(&[PODS]);
+    cache.start();
+    cache.wait_ready().await;
     sleep(Duration::from_millis(100)).await;
-    (cluster, store, pods)
+    (cluster, cache, pods)
 }
 
 async fn loaded_names(resource: &Resource) -> Vec<String> {
@@ -61,17 +61,17 @@ async fn loaded_names(resource: &Resource) -> Vec<String> {
 
 #[tokio::test(start_paused = true)]
 async fn a_load_delays_nothing_else_and_misses_no_event() {
-    let (cluster, store, pods) = loading_pods().await;
+    let (cluster, cache, pods) = loading_pods().await;
     cluster.delete(&format!("{PODS}a"));
     put(&cluster, LEASES, "new");
     put(&cluster, "/registry/example.com/things/", "custom");
 
     let revision = put(&cluster, PODS, "c");
-    assert_eq!(store.fence(deadline()).await, Ok(revision));
-    assert_eq!(loaded_names(&register(&store, LEASES)).await, ["new", "old"]);
-    assert_eq!(loaded_names(&register(&store, "/registry/example.com/things/")).await, ["custom"]);
+    assert_eq!(cache.fence(deadline()).await, Ok(revision));
+    assert_eq!(loaded_names(&register(&cache, LEASES)).await, ["new", "old"]);
+    assert_eq!(loaded_names(&register(&cache, "/registry/example.com/things/")).await, ["custom"]);
     assert_eq!(pods.read("", "c", deadline()).await.unwrap().unwrap().revision(), revision);
-    assert!(store.is_deferred(&pods));
+    assert!(cache.is_deferred(&pods));
 
     cluster.hold_range(None);
     assert_eq!(loaded_names(&pods).await, ["b", "c"]);
@@ -79,20 +79,20 @@ async fn a_load_delays_nothing_else_and_misses_no_event() {
 
 #[tokio::test(start_paused = true)]
 async fn a_load_starts_again_when_its_member_fails() {
-    let (cluster, store, pods) = loading_pods().await;
+    let (cluster, cache, pods) = loading_pods().await;
     cluster.set_down(&[cluster.session_member()]);
     put(&cluster, PODS, "c");
-    store.fence(deadline()).await.unwrap();
+    cache.fence(deadline()).await.unwrap();
     cluster.hold_range(None);
     assert_eq!(loaded_names(&pods).await, ["a", "b", "c"]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_load_does_not_bring_back_what_a_restore_has_removed() {
-    let (cluster, store, pods) = loading_pods().await;
+    let (cluster, cache, pods) = loading_pods().await;
     cluster.restore(&[&format!("{PODS}b")], 1000);
     cluster.disconnect(cluster.session_member());
-    wait::until_true("the new history", async || store.revision() >= 1000).await;
+    wait::until_true("the new history", async || cache.revision() >= 1000).await;
     cluster.hold_range(None);
     assert_eq!(loaded_names(&pods).await, ["b"]);
 }
@@ -106,31 +106,31 @@ fn put_secrets(cluster: &Cluster, numbers: Range<usize>) {
 }
 
 /// Starts a front-end that has memory for about a hundred Secrets.
-async fn small_front_end(cluster: &Cluster, policy: CachePolicy) -> (Store, Resource) {
-    let store = connect(cluster);
-    store.set_memory(MemoryShares::of(1 << 20));
+async fn small_front_end(cluster: &Cluster, policy: CachePolicy) -> (Cache, Resource) {
+    let cache = connect(cluster);
+    cache.set_memory(MemoryShares::of(1 << 20));
     let spec = ResourceSpec {
         prefix: SECRETS.into(),
         namespaced: false,
         fields: Vec::new(),
     };
-    let secrets = store.register_with(spec, policy);
+    let secrets = cache.register_with(spec, policy);
 
-    store.start();
-    store.wait_ready().await;
+    cache.start();
+    cache.wait_ready().await;
     secrets.load_attempted().await;
-    (store, secrets)
+    (cache, secrets)
 }
 
 /// Writes Secrets whose events the front-end misses, and waits for its reload.
-async fn reload_with(cluster: &Cluster, store: &Store, numbers: Range<usize>) {
-    let revision = store.revision() + numbers.len() as u64;
+async fn reload_with(cluster: &Cluster, cache: &Cache, numbers: Range<usize>) {
+    let revision = cache.revision() + numbers.len() as u64;
     cluster.set_down(&[0, 1, 2]);
     put_secrets(cluster, numbers);
     cluster.compact();
     cluster.set_down(&[]);
-    wait::until_true("the reload", async || store.revision() >= revision).await;
-    store.resource(SECRETS).unwrap().load_attempted().await;
+    wait::until_true("the reload", async || cache.revision() >= revision).await;
+    cache.resource(SECRETS).unwrap().load_attempted().await;
 }
 
 fn count_without_body(resource: &Resource) -> usize {
@@ -152,10 +152,10 @@ async fn a_load_that_does_not_fit_goes_on_without_bodies() {
 async fn a_reload_needs_no_memory_for_unchanged_objects() {
     let cluster = Cluster::new();
     put_secrets(&cluster, 0..70);
-    let (store, secrets) = small_front_end(&cluster, CachePolicy::Always).await;
+    let (cache, secrets) = small_front_end(&cluster, CachePolicy::Always).await;
     let before = secrets.view().unwrap().snapshot();
 
-    reload_with(&cluster, &store, 0..5).await;
+    reload_with(&cluster, &cache, 0..5).await;
     let after = secrets.view().unwrap().snapshot();
     let shared = before.iter().zip(after.iter()).filter(|(old, new)| Arc::ptr_eq(old, new));
     assert_eq!(shared.count(), 65);
@@ -163,7 +163,7 @@ async fn a_reload_needs_no_memory_for_unchanged_objects() {
 
 #[tokio::test(start_paused = true)]
 async fn a_reload_serves_leases_before_it_has_the_pods() {
-    let (cluster, store, pods) = loading_pods().await;
+    let (cluster, cache, pods) = loading_pods().await;
     cluster.hold_range(None);
     pods.loaded().await;
 
@@ -173,13 +173,13 @@ async fn a_reload_serves_leases_before_it_has_the_pods() {
     let revision = put(&cluster, LEASES, "new");
     cluster.compact();
     cluster.set_down(&[]);
-    wait::until_true("a fence", async || store.fence(deadline()).await == Ok(revision)).await;
-    assert_eq!(loaded_names(&register(&store, LEASES)).await, ["new", "old"]);
-    assert!(pods.view().is_err() && !store.is_intact() && !store.is_closed());
+    wait::until_true("a fence", async || cache.fence(deadline()).await == Ok(revision)).await;
+    assert_eq!(loaded_names(&register(&cache, LEASES)).await, ["new", "old"]);
+    assert!(pods.view().is_err() && !cache.is_intact() && !cache.is_closed());
 
     cluster.hold_range(None);
     assert_eq!(loaded_names(&pods).await, ["a", "b", "c"]);
-    assert!(store.is_intact());
+    assert!(cache.is_intact());
 }
 
 #[tokio::test(start_paused = true)]
@@ -191,24 +191,24 @@ async fn a_start_unloads_the_largest_resource_and_not_the_last() {
         cluster.put(&format!("{PODS}{number}"), value::pack(json.as_bytes(), 13));
     }
 
-    let store = connect(&cluster);
-    store.set_memory(MemoryShares::of(1 << 20));
-    let [_, pods] = [SECRETS, PODS].map(|prefix| register(&store, prefix));
-    store.defer(&[PODS]);
-    store.start();
+    let cache = connect(&cluster);
+    cache.set_memory(MemoryShares::of(1 << 20));
+    let [_, pods] = [SECRETS, PODS].map(|prefix| register(&cache, prefix));
+    cache.defer(&[PODS]);
+    cache.start();
     assert_eq!(loaded_names(&pods).await.len(), 25);
     sleep(Duration::from_secs(60)).await;
-    assert_eq!(Vec::from_iter(store.too_large()), [SECRETS]);
+    assert_eq!(Vec::from_iter(cache.too_large()), [SECRETS]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_reload_that_does_not_fit_goes_on_without_bodies() {
     let cluster = Cluster::new();
     put_secrets(&cluster, 0..50);
-    let (store, secrets) = small_front_end(&cluster, CachePolicy::IfRoom(Evictable::Bodies)).await;
+    let (cache, secrets) = small_front_end(&cluster, CachePolicy::IfRoom(Evictable::Bodies)).await;
     assert!(!secrets.is_evicted());
 
-    reload_with(&cluster, &store, 50..200).await;
+    reload_with(&cluster, &cache, 50..200).await;
     assert_eq!(count_without_body(&secrets), 200);
     assert_eq!(cluster.range_count(SECRETS), 2);
 }
@@ -227,23 +227,23 @@ async fn a_resource_that_does_not_fit_is_read_from_the_store_and_returns_once_it
         put(&cluster, PODS, "b");
         put_secrets(&cluster, 0..400);
 
-        let store = connect(&cluster);
-        store.set_memory(MemoryShares::of(1 << 20));
-        let [leases, secrets, pods] = [LEASES, SECRETS, PODS].map(|prefix| register(&store, prefix));
-        store.defer(if is_deferred { &[SECRETS, PODS] } else { &[PODS] });
-        store.start();
+        let cache = connect(&cluster);
+        cache.set_memory(MemoryShares::of(1 << 20));
+        let [leases, secrets, pods] = [LEASES, SECRETS, PODS].map(|prefix| register(&cache, prefix));
+        cache.defer(if is_deferred { &[SECRETS, PODS] } else { &[PODS] });
+        cache.start();
 
         assert_eq!(loaded_names(&leases).await, ["a"]);
         assert_eq!(loaded_names(&pods).await, ["b"]);
         sleep(Duration::from_secs(60)).await;
-        assert!(secrets.is_unloaded() && store.is_closed());
+        assert!(secrets.is_unloaded() && cache.is_closed());
         assert!(cluster.range_count(SECRETS) <= 13);
         assert_eq!(secrets.count(Namespaces::All).await, Ok(400));
 
         delete_secrets(&cluster, 2..400);
         assert_eq!(loaded_names(&secrets).await, ["000", "001"]);
-        store.open_if_room(store.unload_count());
-        assert!(store.is_intact());
+        cache.open_if_room(cache.unload_count());
+        assert!(cache.is_intact());
     }
 }
 
@@ -251,11 +251,11 @@ async fn a_resource_that_does_not_fit_is_read_from_the_store_and_returns_once_it
 async fn a_reload_that_does_not_fit_unloads_the_largest_resource() {
     let cluster = Cluster::new();
     put_secrets(&cluster, 0..50);
-    let (store, secrets) = small_front_end(&cluster, CachePolicy::Always).await;
-    let leases = register(&store, LEASES);
+    let (cache, secrets) = small_front_end(&cluster, CachePolicy::Always).await;
+    let leases = register(&cache, LEASES);
     leases.loaded().await;
 
-    reload_with(&cluster, &store, 50..200).await;
+    reload_with(&cluster, &cache, 50..200).await;
     assert!(secrets.is_unloaded() && leases.is_loaded());
 }
 
@@ -292,16 +292,16 @@ async fn an_index_that_does_not_fit_is_never_built_whole() {
         let index = Arc::new(LargeIndex::default());
         let metered = index.clone();
 
-        let store = connect(&cluster);
-        store.set_memory(MemoryShares::of(MEMORY_BYTES));
-        store.set_heap_meter(move || metered.bytes.load(Ordering::Relaxed));
-        let secrets = register(&store, SECRETS);
-        store.start();
+        let cache = connect(&cluster);
+        cache.set_memory(MemoryShares::of(MEMORY_BYTES));
+        cache.set_heap_meter(move || metered.bytes.load(Ordering::Relaxed));
+        let secrets = register(&cache, SECRETS);
+        cache.start();
         if observes_late {
             secrets.loaded().await;
         }
         secrets.observe(index.clone());
-        store.wait_ready().await;
+        cache.wait_ready().await;
 
         assert!(secrets.is_unloaded());
         assert!(index.peak_bytes.load(Ordering::Relaxed) < MEMORY_BYTES);
@@ -344,22 +344,22 @@ async fn events_and_fences_go_on_while_an_index_is_built_and_it_misses_none() {
             release: Mutex::new(released),
         });
 
-        let store = connect(&cluster);
-        let [_, pods] = [LEASES, PODS].map(|prefix| register(&store, prefix));
-        store.defer(&[PODS]);
+        let cache = connect(&cluster);
+        let [_, pods] = [LEASES, PODS].map(|prefix| register(&cache, prefix));
+        cache.defer(&[PODS]);
         if observes_late {
-            store.start();
+            cache.start();
             pods.loaded().await;
             let (pods, index) = (pods.clone(), index.clone());
             tokio::task::spawn_blocking(move || pods.observe(index));
         } else {
             pods.observe(index.clone());
-            store.start();
+            cache.start();
         }
         wait::until_true("the index to begin", async || index.has_begun.load(Ordering::SeqCst)).await;
 
         let revision = put(&cluster, PODS, "late");
-        assert_eq!(store.fence(deadline()).await, Ok(revision));
+        assert_eq!(cache.fence(deadline()).await, Ok(revision));
 
         drop(release);
         names.push("late".to_owned());

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kuorum_cache::{Object, Observer, Resource, ResourceSpec, Store, Txn, value};
+use kuorum_cache::{Cache, Object, Observer, Resource, ResourceSpec, Txn, value};
 use kuorum_cache_testing::InMemory;
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -23,13 +23,13 @@ impl Observer for CountingObserver {
 
 #[tokio::test]
 async fn observers_run_before_and_event_handlers_after_publication() {
-    let store = Store::memory();
-    let resource = store.register(ResourceSpec {
+    let cache = Cache::memory();
+    let resource = cache.register(ResourceSpec {
         prefix: "/registry/g/things/".into(),
         namespaced: false,
         fields: vec![],
     });
-    store.start();
+    cache.start();
 
     let new_observer = || Arc::new(CountingObserver(resource.clone(), Mutex::default()));
     let before = new_observer();
@@ -39,7 +39,7 @@ async fn observers_run_before_and_event_handlers_after_publication() {
     for name in ["a", "b"] {
         let json = format!(r#"{{"metadata":{{"name":"{name}"}}}}"#);
         let txn = Txn::new().put(resource.key("", name), value::pack(json.as_bytes(), r#"{"metadata":{"#.len() as u32));
-        store.commit(txn, Instant::now() + Duration::from_secs(10)).await.unwrap();
+        cache.commit(txn, Instant::now() + Duration::from_secs(10)).await.unwrap();
     }
     assert_eq!((&before.1.lock()[..], &after.1.lock()[..]), (&[0, 1][..], &[1, 2][..]));
 }
@@ -64,22 +64,22 @@ async fn resources_are_observed_whenever_they_are_registered() {
         namespaced: false,
         fields: vec![],
     };
-    let store = Store::memory();
-    store.register(spec("early"));
+    let cache = Cache::memory();
+    cache.register(spec("early"));
 
     let seen = Arc::new(RecordingObserver::default());
     let observer = seen.clone();
-    store.add_event_handlers(move |resource| {
+    cache.add_event_handlers(move |resource| {
         let wanted = !resource.spec().prefix.ends_with("/other/");
         wanted.then(|| observer.clone() as Arc<dyn Observer>)
     });
     for name in ["late", "other", "early"] {
-        store.register(spec(name));
+        cache.register(spec(name));
     }
 
     for key in ["/registry/g/early/a", "/registry/g/late/b", "/registry/g/other/c"] {
         let value = value::pack(br#"{"metadata":{"name":"x"}}"#, 13);
-        store.commit(Txn::create(key, value), Instant::now()).await.unwrap();
+        cache.commit(Txn::create(key, value), Instant::now()).await.unwrap();
     }
     assert_eq!(*seen.0.lock(), ["a", "b"]);
 }

@@ -4,7 +4,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use kuorum_cache::watch::{ChunkLimits, JsonLines, Scope, WatchStart, Watcher};
-use kuorum_cache::{Object, Pinned, Resource, ResourceSpec, Snapshot, Store, Txn, value};
+use kuorum_cache::{Cache, Object, Pinned, Resource, ResourceSpec, Snapshot, Txn, value};
 use kuorum_cache_testing::InMemory;
 use proptest::prelude::*;
 use tokio::time::{Instant, timeout_at};
@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout_at};
 const KIB: usize = 1024;
 
 struct Fixture {
-    store: Store,
+    cache: Cache,
     resource: Resource,
 }
 
@@ -22,22 +22,22 @@ fn deadline() -> Instant {
 
 impl Fixture {
     fn with_budget(bytes: usize) -> Self {
-        let store = Store::memory();
-        store.memory_backend().unwrap().set_pinned_budget(bytes);
+        let cache = Cache::memory();
+        cache.memory_backend().unwrap().set_pinned_budget(bytes);
         let spec = ResourceSpec {
             prefix: "/registry/g/things/".into(),
             namespaced: false,
             fields: Vec::new(),
         };
-        let resource = store.register(spec);
-        store.start();
-        Fixture { store, resource }
+        let resource = cache.register(spec);
+        cache.start();
+        Fixture { cache, resource }
     }
 
     async fn put(&self, index: usize, bytes: usize) {
         let json = format!(r#"{{"metadata":{{"name":"{index}"}},"data":"{}"}}"#, "x".repeat(bytes));
         let txn = Txn::new().put(self.resource.key("", &index.to_string()), value::pack(json.as_bytes(), 13));
-        self.store.commit(txn, deadline()).await.unwrap();
+        self.cache.commit(txn, deadline()).await.unwrap();
     }
 
     /// Writes a new generation of 100 KiB.
@@ -77,83 +77,83 @@ proptest! {
 }
 
 async fn compare_with_snapshots(steps: Vec<PinStep>) {
-    let cache = Fixture::with_budget(usize::MAX);
+    let fixture = Fixture::with_budget(usize::MAX);
     let mut held: Vec<(Pinned, Snapshot)> = Vec::new();
     for step in steps {
         match step {
-            PinStep::Put(index, bytes) => cache.put(index, bytes).await,
+            PinStep::Put(index, bytes) => fixture.put(index, bytes).await,
             PinStep::Pin => held.push((
-                cache.resource.pin(&cache.resource.view().unwrap().snapshot()),
-                cache.resource.view().unwrap().snapshot(),
+                fixture.resource.pin(&fixture.resource.view().unwrap().snapshot()),
+                fixture.resource.view().unwrap().snapshot(),
             )),
             PinStep::Release(which) if !held.is_empty() => drop(held.remove(which.index(held.len()))),
             PinStep::Release(_) => {}
         }
 
-        let current = revisions(&cache.resource.view().unwrap().snapshot());
+        let current = revisions(&fixture.resource.view().unwrap().snapshot());
         let versions = held.iter().flat_map(|(_, snapshot)| snapshot.iter());
         let old = versions.filter(|object| !current.contains(&object.revision()));
         let old: std::collections::BTreeMap<_, _> =
             old.map(|object| (object.revision(), object.memory_bytes())).collect();
-        assert_eq!(cache.store.pinned().bytes, old.values().sum::<usize>());
+        assert_eq!(fixture.cache.pinned().bytes, old.values().sum::<usize>());
     }
 }
 
 #[tokio::test]
-async fn an_evicted_snapshot_is_read_from_the_store() {
-    let cache = Fixture::with_budget(150 * KIB);
+async fn an_aborted_snapshot_is_read_from_the_store() {
+    let fixture = Fixture::with_budget(150 * KIB);
     let mut lists = Vec::new();
     for _ in 0..10 {
-        cache.rewrite().await;
-        let snapshot = cache.resource.view().unwrap().snapshot();
-        cache.resource.retain(&snapshot);
+        fixture.rewrite().await;
+        let snapshot = fixture.resource.view().unwrap().snapshot();
+        fixture.resource.retain(&snapshot);
         lists.push((snapshot.revision(), revisions(&snapshot)));
     }
-    assert_eq!(cache.store.pinned().evictions, 7);
+    assert_eq!(fixture.cache.pinned().aborts, 7);
 
     for (revision, expected) in lists {
-        assert_eq!(revisions(&cache.resource.snapshot_at(revision, deadline()).await.unwrap()), expected);
-        assert!(cache.store.pinned().bytes < 250 * KIB);
+        assert_eq!(revisions(&fixture.resource.snapshot_at(revision, deadline()).await.unwrap()), expected);
+        assert!(fixture.cache.pinned().bytes < 250 * KIB);
     }
 }
 
 #[tokio::test]
 async fn past_snapshot_shares_unchanged_objects() {
-    let cache = Fixture::with_budget(usize::MAX);
-    cache.rewrite().await;
-    let revision = cache.store.revision();
-    cache.put(0, 10).await;
-    let past = cache.resource.snapshot_at(revision, deadline()).await.unwrap();
-    assert!(Arc::ptr_eq(past.get("1").unwrap(), &cache.resource.view().unwrap().get_key("1").unwrap()));
-    assert_eq!(cache.store.pinned().bytes, past.get("0").unwrap().memory_bytes());
+    let fixture = Fixture::with_budget(usize::MAX);
+    fixture.rewrite().await;
+    let revision = fixture.cache.revision();
+    fixture.put(0, 10).await;
+    let past = fixture.resource.snapshot_at(revision, deadline()).await.unwrap();
+    assert!(Arc::ptr_eq(past.get("1").unwrap(), &fixture.resource.view().unwrap().get_key("1").unwrap()));
+    assert_eq!(fixture.cache.pinned().bytes, past.get("0").unwrap().memory_bytes());
 }
 
 #[tokio::test]
-async fn readers_are_evicted_last_and_a_single_one_never() {
-    let cache = Fixture::with_budget(KIB);
-    cache.rewrite().await;
-    let first = cache.resource.pin(&cache.resource.view().unwrap().snapshot());
-    cache.rewrite().await;
-    cache.resource.retain(&cache.resource.view().unwrap().snapshot());
-    cache.rewrite().await;
-    assert_eq!((cache.store.pinned().evictions, first.eviction().is_pending()), (1, false));
+async fn readers_are_aborted_last_and_a_single_one_never() {
+    let fixture = Fixture::with_budget(KIB);
+    fixture.rewrite().await;
+    let first = fixture.resource.pin(&fixture.resource.view().unwrap().snapshot());
+    fixture.rewrite().await;
+    fixture.resource.retain(&fixture.resource.view().unwrap().snapshot());
+    fixture.rewrite().await;
+    assert_eq!((fixture.cache.pinned().aborts, first.abort().is_pending()), (1, false));
 
-    let second = cache.resource.pin(&cache.resource.view().unwrap().snapshot());
-    cache.rewrite().await;
-    let eviction = first.eviction();
-    assert!(eviction.is_pending() && !second.eviction().is_pending());
+    let second = fixture.resource.pin(&fixture.resource.view().unwrap().snapshot());
+    fixture.rewrite().await;
+    let abort = first.abort();
+    assert!(abort.is_pending() && !second.abort().is_pending());
     drop((first, second));
-    assert!(!eviction.is_pending());
-    assert_eq!(cache.store.pinned().bytes, 0);
+    assert!(!abort.is_pending());
+    assert_eq!(fixture.cache.pinned().bytes, 0);
 }
 
 #[tokio::test]
 async fn initial_events_are_charged_until_they_are_delivered() {
-    let cache = Fixture::with_budget(usize::MAX);
-    cache.rewrite().await;
-    let mut watcher = cache.watch(WatchStart::State).await;
-    cache.rewrite().await;
-    assert!(cache.store.pinned().bytes > 100 * KIB);
+    let fixture = Fixture::with_budget(usize::MAX);
+    fixture.rewrite().await;
+    let mut watcher = fixture.watch(WatchStart::State).await;
+    fixture.rewrite().await;
+    assert!(fixture.cache.pinned().bytes > 100 * KIB);
 
     let deadline = deadline();
     loop {
@@ -163,23 +163,23 @@ async fn initial_events_are_charged_until_they_are_delivered() {
             break;
         }
     }
-    assert_eq!(cache.store.pinned().bytes, 0);
+    assert_eq!(fixture.cache.pinned().bytes, 0);
 }
 
 #[tokio::test]
 async fn a_stalled_watcher_does_not_hold_the_ring() {
-    let cache = Fixture::with_budget(usize::MAX);
-    let start = cache.store.revision();
-    cache.put(0, 1024 * KIB).await;
+    let fixture = Fixture::with_budget(usize::MAX);
+    let start = fixture.cache.revision();
+    fixture.put(0, 1024 * KIB).await;
 
-    let version: Weak<Object> = Arc::downgrade(&cache.resource.view().unwrap().get_key("0").unwrap());
-    let mut stalled = cache.watch(WatchStart::After(start)).await;
+    let version: Weak<Object> = Arc::downgrade(&fixture.resource.view().unwrap().get_key("0").unwrap());
+    let mut stalled = fixture.watch(WatchStart::After(start)).await;
     for _ in 0..10 {
-        cache.put(0, 1024 * KIB).await;
+        fixture.put(0, 1024 * KIB).await;
     }
     assert_eq!(version.strong_count(), 0);
 
-    for revision in start + 1..=cache.store.revision() {
+    for revision in start + 1..=fixture.cache.revision() {
         let chunk = timeout_at(deadline(), stalled.chunk(&JsonLines, ChunkLimits::default())).await;
         assert_eq!(chunk.expect("a missed event arrives").unwrap().revision, revision);
     }
@@ -187,13 +187,17 @@ async fn a_stalled_watcher_does_not_hold_the_ring() {
 
 #[tokio::test]
 async fn few_initial_events_pin_no_snapshot() {
-    let cache = Fixture::with_budget(usize::MAX);
-    cache.rewrite().await;
-    let snapshot = cache.resource.view().unwrap().snapshot();
+    let fixture = Fixture::with_budget(usize::MAX);
+    fixture.rewrite().await;
+    let snapshot = fixture.resource.view().unwrap().snapshot();
     let scope = Scope { name: Some("1".into()), ..Scope::default() };
-    let mut watcher = cache.resource.watch(WatchStart::State, scope, None, deadline()).await.unwrap();
-    cache.rewrite().await;
-    assert_eq!(cache.store.pinned().bytes, 0);
+    let mut watcher = fixture
+        .resource
+        .watch(WatchStart::State, scope, None, deadline())
+        .await
+        .unwrap();
+    fixture.rewrite().await;
+    assert_eq!(fixture.cache.pinned().bytes, 0);
 
     let chunk = watcher.chunk(&JsonLines, ChunkLimits::default()).await.unwrap();
     assert_eq!((chunk.bytes.len() / KIB, chunk.initial_end), (10, Some(snapshot.revision())));

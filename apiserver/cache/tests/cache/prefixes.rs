@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kuorum_cache::watch::{ChunkLimits, JsonLines, Scope, WatchError, WatchStart};
-use kuorum_cache::{CommitOutcome, Config, Resource, ResourceSpec, Store, StoreError, Txn, value};
+use kuorum_cache::{Cache, CommitOutcome, Config, Resource, ResourceSpec, StoreError, Txn, value};
 use kuorum_proto::prefix::{INCOMPLETE_KEY, RESTORED_KEY};
 use tokio::time::{Instant, timeout_at};
 
@@ -19,21 +19,21 @@ fn object() -> Bytes {
     value::pack(br#"{"metadata":{"name":"x"}}"#, r#"{"metadata":{"#.len() as u32)
 }
 
-fn register(store: &Store, plural: &str) -> Resource {
-    store.register(ResourceSpec {
+fn register(cache: &Cache, plural: &str) -> Resource {
+    cache.register(ResourceSpec {
         prefix: format!("/registry/core/{plural}/"),
         namespaced: false,
         fields: Vec::new(),
     })
 }
 
-fn start(cluster: &Cluster) -> (Store, Resource) {
+fn start(cluster: &Cluster) -> (Cache, Resource) {
     let connect = cluster.clone();
     let config = Config::new(vec![Cluster::url(0)], move |url| connect.clone().connect(url));
-    let store = Store::connect(Config { prefix: "t/a".parse().unwrap(), ..config });
-    let resource = register(&store, "things");
-    store.start();
-    (store, resource)
+    let cache = Cache::connect(Config { prefix: "t/a".parse().unwrap(), ..config });
+    let resource = register(&cache, "things");
+    cache.start();
+    (cache, resource)
 }
 
 fn names(resource: &Resource) -> Vec<String> {
@@ -53,22 +53,22 @@ async fn keys_are_mapped_in_both_directions() {
         cluster.put(key, object());
     }
 
-    let (store, resource) = start(&cluster);
-    store.wait_ready().await;
-    store
+    let (cache, resource) = start(&cluster);
+    cache.wait_ready().await;
+    cache
         .commit(Txn::create("/registry/core/things/written", object()), deadline())
         .await
         .unwrap();
-    store.fence(deadline()).await.unwrap();
+    cache.fence(deadline()).await.unwrap();
     assert_eq!(names(&resource), ["loaded", "written"]);
 
-    let conflict = store
+    let conflict = cache
         .commit(Txn::create("/registry/core/things/loaded", object()), deadline())
         .await
         .unwrap();
     assert_matches!(conflict, CommitOutcome::Conflict { current: Some(current), .. } if current.key() == "loaded");
 
-    let late = register(&store, "lates");
+    let late = register(&cache, "lates");
     late.wait_loaded(deadline()).await.unwrap();
     assert_eq!(names(&late), ["late"]);
 }
@@ -77,8 +77,8 @@ async fn keys_are_mapped_in_both_directions() {
 async fn incomplete_cluster_is_not_served_and_watches_do_not_cross_its_restore() {
     let cluster = Cluster::new();
     let before = cluster.put("/t/a/core/things/old", object());
-    let (store, resource) = start(&cluster);
-    store.wait_ready().await;
+    let (cache, resource) = start(&cluster);
+    cache.wait_ready().await;
 
     let watch = async |after| {
         resource
@@ -91,27 +91,27 @@ async fn incomplete_cluster_is_not_served_and_watches_do_not_cross_its_restore()
     cluster.delete("/t/a/core/things/old");
     let next = timeout_at(deadline(), watcher.chunk(&JsonLines, ChunkLimits::default())).await;
     assert_matches!(next, Ok(Err(WatchError::HistoryLost)));
-    assert!(!store.ready());
+    assert!(!cache.ready());
 
     let (starting, _) = start(&cluster);
-    for store in [&store, &starting] {
+    for cache in [&cache, &starting] {
         // The transaction has no effect, and is refused once the front-end has seen the mark.
         let is_refused =
             |outcome| matches!(outcome, Err(StoreError::Unavailable(reason)) if reason.contains("being restored"));
         let refused =
-            async { while !is_refused(store.commit(Txn::remove("/registry/core/things/x", 1), deadline()).await) {} };
+            async { while !is_refused(cache.commit(Txn::remove("/registry/core/things/x", 1), deadline()).await) {} };
         timeout_at(deadline(), refused).await.unwrap();
-        assert!(!store.ready());
+        assert!(!cache.ready());
     }
 
     cluster.put("/t/a/core/things/new", object());
     cluster.put(&format!("/t/a/{RESTORED_KEY}"), Bytes::new());
     cluster.delete(&format!("/t/a/{INCOMPLETE_KEY}"));
-    timeout_at(deadline(), store.wait_ready()).await.unwrap();
+    timeout_at(deadline(), cache.wait_ready()).await.unwrap();
     assert_eq!(names(&resource), ["new"]);
     assert!(matches!(watch(before).await, Err(WatchError::Expired { .. })));
 
-    store
+    cache
         .commit(Txn::create("/registry/core/things/resumed", object()), deadline())
         .await
         .unwrap();

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use kuorum_cache::watch::{Chunk, ChunkLimits, Filter, JsonLines, Scope, WatchError, WatchStart, Watcher};
 use kuorum_cache::{
-    CachePolicy, CommitOutcome, Evictable, Field, KeyTag, Object, Resource, ResourceSpec, Snapshot, Store, StoreError,
+    Cache, CachePolicy, CommitOutcome, Evictable, Field, KeyTag, Object, Resource, ResourceSpec, Snapshot, StoreError,
     TransformerError, Txn, ValueTransformer, value,
 };
 use kuorum_cache_testing::InMemory;
@@ -319,7 +319,7 @@ fn packed(key: &str, thing: &Thing) -> Bytes {
 }
 
 struct Fixture {
-    store: Store,
+    cache: Cache,
     resource: Resource,
     key: Arc<Key>,
     model: Model,
@@ -332,9 +332,9 @@ impl Fixture {
     }
 
     fn with_policy(policy: CachePolicy) -> Self {
-        let store = Store::memory();
+        let cache = Cache::memory();
         let key = Arc::new(Key::default());
-        store.set_transformer(key.clone());
+        cache.set_transformer(key.clone());
         let field = Field::new("spec.nodeName", |object| object["spec"]["f"].as_str().unwrap_or("").to_owned());
         let spec = ResourceSpec {
             prefix: "/registry/g/things/".into(),
@@ -342,10 +342,10 @@ impl Fixture {
             fields: vec![field],
         };
 
-        let resource = store.register_with(spec, policy);
-        store.start();
+        let resource = cache.register_with(spec, policy);
+        cache.start();
         Fixture {
-            store,
+            cache,
             resource,
             key,
             model: Model::default(),
@@ -365,12 +365,12 @@ impl Fixture {
             }
             ModelStep::Read(_) => {}
             ModelStep::Restart => {
-                self.store.unregister(&self.resource.spec().prefix);
+                self.cache.unregister(&self.resource.spec().prefix);
                 self.watchers.iter_mut().for_each(|watcher| watcher.is_finishing = true);
-                self.resource = self.store.register_with(self.resource.spec().clone(), self.resource.policy());
+                self.resource = self.cache.register_with(self.resource.spec().clone(), self.resource.policy());
             }
             ModelStep::FinishWatches => {
-                self.store.finish_watches(&self.resource.spec().prefix);
+                self.cache.finish_watches(&self.resource.spec().prefix);
                 self.watchers.iter_mut().for_each(|watcher| watcher.is_finishing = true);
             }
             ModelStep::LoseKey => {
@@ -396,7 +396,7 @@ impl Fixture {
             }
         }
 
-        assert_eq!(self.store.check_invariants(), Ok(()));
+        assert_eq!(self.cache.check_invariants(), Ok(()));
     }
 
     async fn write(&mut self, ops: Vec<(String, Option<Thing>)>) {
@@ -421,7 +421,7 @@ impl Fixture {
         }
 
         self.model.revision = entries.last().map_or(self.model.revision, |last| last.0);
-        let outcome = self.store.commit(txn, deadline()).await.unwrap();
+        let outcome = self.cache.commit(txn, deadline()).await.unwrap();
         assert_matches!(outcome, CommitOutcome::Committed(at) if at == self.model.revision);
 
         for watcher in self.watchers.iter_mut().filter(|watcher| !watcher.is_finishing) {
@@ -493,7 +493,7 @@ impl Fixture {
 
     fn return_key(&self) {
         self.key.is_missing.store(false, Ordering::SeqCst);
-        self.store.retry_unreadable();
+        self.cache.retry_unreadable();
     }
 
     /// No object is absent, whether or not it can be read.
@@ -542,7 +542,7 @@ impl Fixture {
     }
 
     async fn finish(&mut self) {
-        assert_eq!(self.store.check_invariants(), Ok(()));
+        assert_eq!(self.cache.check_invariants(), Ok(()));
 
         self.return_key();
         self.check_reads().await;
@@ -590,7 +590,7 @@ proptest! {
             let mut fixture = Fixture::with_policy(CachePolicy::IfRoom(evictable));
             if shares_revisions {
                 fixture.model.shares_revisions = true;
-                fixture.store.memory_backend().unwrap().share_revisions();
+                fixture.cache.memory_backend().unwrap().share_revisions();
             }
             for step in steps.into_iter().filter(|step| loses_key || !matches!(step, ModelStep::LoseKey)) {
                 fixture.step(step).await;

@@ -54,7 +54,7 @@ pub async fn reconcile(app: &App, client: &Client, port: u16) -> Result<(), Cont
     if !address.is_loopback() {
         let name = SocketAddr::new(address, port).to_string();
         let txn = Txn::new().put_with_ttl([PREFIX, &name].concat(), value::named(&name), LEASE_SECONDS);
-        app.store.commit(txn, Instant::now() + TIMEOUT).await?;
+        app.cache.commit(txn, Instant::now() + TIMEOUT).await?;
     }
 
     let front_ends = read_leases(app).await?;
@@ -73,7 +73,7 @@ pub async fn deregister(app: &App, client: &Client, port: u16) -> Result<(), Con
 
     let name = SocketAddr::new(app.config.advertised_address(), port).to_string();
     let txn = Txn::new().delete([PREFIX, &name].concat());
-    app.store.commit(txn, Instant::now() + TIMEOUT).await?;
+    app.cache.commit(txn, Instant::now() + TIMEOUT).await?;
     match read_leases(app).await? {
         Some(front_ends) => publish(client, &front_ends).await,
         None => Ok(()),
@@ -133,8 +133,8 @@ impl FrontEnds {
 
 async fn read_leases(app: &App) -> Result<Option<FrontEnds>, ControllerError> {
     let deadline = Instant::now() + TIMEOUT;
-    app.store.fence(deadline).await?;
-    let resource = app.store.register(resource_spec());
+    app.cache.fence(deadline).await?;
+    let resource = app.cache.register(resource_spec());
     resource.wait_loaded(deadline).await?;
     let snapshot = resource.view()?.snapshot();
     let leases = snapshot.iter().filter_map(|lease| lease.name().parse().ok()).collect();

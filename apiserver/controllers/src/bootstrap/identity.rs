@@ -92,7 +92,7 @@ pub fn lease_name(app: &App, port: u16) -> String {
 /// Whether the cached Leases show a ready front-end at another address.
 pub async fn is_another_ready(app: &Arc<App>, port: u16) -> bool {
     // The list would wait for a cache that is still loading.
-    if !app.store.ready() {
+    if !app.cache.ready() {
         return false;
     }
 

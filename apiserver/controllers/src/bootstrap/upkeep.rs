@@ -68,7 +68,7 @@ impl Controller for Upkeep {
         let Upkeep { app, client, port } = self;
         match key {
             // The Pods that reach the API through the Service are better served by another front-end.
-            ENDPOINTS if app.store.is_closed() || missing_keys::another_reads_more(app) => {
+            ENDPOINTS if app.cache.is_closed() || missing_keys::another_reads_more(app) => {
                 endpoints::deregister(app, client, *port).await?
             }
             ENDPOINTS => endpoints::reconcile(app, client, *port).await?,

@@ -187,37 +187,37 @@ mod tests {
     use kuorum_cache_testing::InMemory;
     use kuorum_schema::json;
 
-    use kuorum_cache::{Resource, ResourceSpec, Store, Txn, value};
+    use kuorum_cache::{Cache, Resource, ResourceSpec, Txn, value};
     use tokio::time::{Duration, Instant};
 
     use super::*;
 
-    async fn write(store: &Store, resource: &Resource, plural: &str, kind: &str, status: Value) {
+    async fn write(cache: &Cache, resource: &Resource, plural: &str, kind: &str, status: Value) {
         let names = json!({"plural": plural, "singular": plural, "kind": kind, "listKind": format!("{kind}List")});
         let name = format!("{plural}.example.com");
         let crd =
             json!({"metadata": {"name": name}, "spec": {"group": "example.com", "names": names}, "status": status});
         let txn = Txn::new().put(resource.key("", &name), value::pack(crd.to_string().as_bytes(), 13));
-        store.commit(txn, Instant::now() + Duration::from_secs(10)).await.unwrap();
+        cache.commit(txn, Instant::now() + Duration::from_secs(10)).await.unwrap();
     }
 
     #[tokio::test]
     async fn the_older_of_two_conflicting_crds_is_synced_first() {
-        let store = Store::memory();
+        let cache = Cache::memory();
         let spec = ResourceSpec {
             prefix: "/registry/g/definitions/".into(),
             namespaced: false,
             fields: vec![],
         };
-        let resource = store.register(spec);
-        store.start();
+        let resource = cache.register(spec);
+        cache.start();
 
         let queue = Queue::new("crd");
         let _open = queue.open();
         let names = Arc::new(NameIndex::new(queue.clone()));
         resource.add_event_handler(names.clone());
         for (plural, kind) in [("z", "Same"), ("a", "Same"), ("b", "Other")] {
-            write(&store, &resource, plural, kind, json!({})).await;
+            write(&cache, &resource, plural, kind, json!({})).await;
         }
 
         let states = || ["z.example.com", "a.example.com", "b.example.com"].map(|name| names.sync_state(name));
@@ -231,7 +231,7 @@ mod tests {
         let conditions =
             json!([{"type": "NamesAccepted", "status": "True"}, {"type": "Established", "status": "True"}]);
         let accepted = json!({"plural": "z", "singular": "z", "kind": "Same", "listKind": "SameList"});
-        write(&store, &resource, "z", "Same", json!({"acceptedNames": accepted, "conditions": conditions})).await;
+        write(&cache, &resource, "z", "Same", json!({"acceptedNames": accepted, "conditions": conditions})).await;
         assert_eq!(states(), [SyncState::Settled, SyncState::Ready, SyncState::Ready]);
         assert_eq!(&*queue.next().await, "a.example.com");
         assert!(

@@ -60,7 +60,7 @@ impl Finalizing {
         // An observer sees a change before the snapshot has it.
         caches::catch_up(app).await?;
         let mut next = None;
-        if let Some(resource) = app.store.resource(prefix) {
+        if let Some(resource) = app.cache.resource(prefix) {
             let mut cursor = resource.view()?.snapshot().cursor(Namespaces::All, &start);
             let mut batch = std::iter::from_fn(|| cursor.next_object().cloned()).take(SCANNED_MAX);
             for object in batch.by_ref().filter(|object| is_finalizing(object)).take(BACKLOG_MAX) {

@@ -134,7 +134,7 @@ impl GcMetadata {
 impl GarbageCollector {
     /// Returns the object at a queue key. If it is gone, its dependents have already been queued.
     pub async fn find(&self, key: &str) -> Result<Option<GcItem>, ControllerError> {
-        let Some(resource) = self.app.store.resource_for_key(key.as_bytes()) else {
+        let Some(resource) = self.app.cache.resource_for_key(key.as_bytes()) else {
             return Ok(self.find_in_extensions(key));
         };
 

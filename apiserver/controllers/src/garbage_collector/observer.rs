@@ -15,7 +15,7 @@ use super::item::{GcMetadata, OwnerReference};
 /// Subscribes the graph to every resource but Events, including those that are registered later.
 pub fn observe_all(app: &Arc<App>, graph: Arc<OwnerGraph>) {
     let weak_app = Arc::downgrade(app);
-    app.store.add_event_handlers(move |resource| {
+    app.cache.add_event_handlers(move |resource| {
         if resource.spec().prefix == EVENTS {
             return None;
         }

@@ -48,7 +48,7 @@ impl Fixture {
     async fn start() -> Self {
         let fixture = Fixture { queue: Queue::new("test"), script: Arc::default() };
         let runner = Runner::new(fixture.queue.clone(), fixture.script.clone());
-        tokio::spawn(async move { runner.run_queue(&Store::memory()).await });
+        tokio::spawn(async move { runner.run_queue(&Cache::memory()).await });
         sleep(SECOND).await;
         fixture
     }

@@ -14,12 +14,12 @@ use std::time::Duration;
 use bytes::Buf;
 use futures_util::future::AbortHandle;
 use futures_util::task::AtomicWaker;
-use kuorum_cache::Eviction;
+use kuorum_cache::Abort;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 const SWEEP_INTERVAL: Duration = Duration::from_millis(250);
-/// No response is aborted before this time, even if it reports a timeout or its snapshot is evicted at once.
+/// No response is aborted before this time, even if it reports a timeout or its pin exceeds the budget at once.
 const GRACE: Duration = Duration::from_secs(1);
 /// If resetting an HTTP/2 stream has not released its parts after this long, the connection is closed.
 const RESET_TIMEOUT: Duration = Duration::from_secs(2);
@@ -45,8 +45,8 @@ pub struct SendLimits {
     pub deadline: Option<Instant>,
     /// After the deadline, a client that keeps reading may finish if it pauses no longer than this.
     pub idle_timeout: Duration,
-    /// Signals eviction of the old object versions that the body pins.
-    pub eviction: Eviction,
+    /// Signals that the body must release the old object versions that it pins.
+    pub abort: Abort,
     /// Additional memory that the body holds to generate later parts. It counts while the response is stalled.
     pub held_bytes: usize,
 }
@@ -220,7 +220,7 @@ impl Delivery {
         } else if self.limits.deadline.is_some_and(|deadline| deadline <= now) && self.limits.idle_timeout <= idle {
             Some(AbortCause::Timeout)
         } else {
-            self.limits.eviction.is_pending().then_some(AbortCause::PinnedBudget)
+            self.limits.abort.is_pending().then_some(AbortCause::PinnedBudget)
         }
     }
 

@@ -48,7 +48,7 @@ pub async fn gather(request: &Request) -> Result<Value, ApiError> {
         Viewer::Restricted
     };
 
-    let mut members = app.store.members_with_reports().await;
+    let mut members = app.cache.members_with_reports().await;
     members.sort_by(|a, b| a.name.cmp(&b.name));
 
     // Summing a million objects takes too long for a worker thread.
@@ -78,7 +78,7 @@ pub async fn gather(request: &Request) -> Result<Value, ApiError> {
         Ok(json!({
             "version": git_version(app.features().release()),
             "address": app.external_address,
-            "storeAvailable": app.store.available(),
+            "storeAvailable": app.cache.available(),
             "problems": overview.problems_json(),
             "findings": overview.findings_json(),
             "elections": overview.elections_json(),
@@ -197,7 +197,7 @@ fn front_ends(app: &App, members: &[MemberState]) -> Result<Vec<FrontEnd>, ApiEr
         .flat_map(|member| &member.status)
         .flat_map(|status| &status.alarms);
 
-    let can_renew = app.store.available() && !alarms.any(|alarm| alarm.ends_with(":NOSPACE"));
+    let can_renew = app.cache.available() && !alarms.any(|alarm| alarm.ends_with(":NOSPACE"));
     // The page must also show that the Leases are unloaded, and then lists no front-end.
     let (_, leases) = app.resource_named("coordination.k8s.io", "v1", "leases")?;
     let Ok(mut cursor) = leases

@@ -1,11 +1,11 @@
 //! The top of `kuorum ctl usage` for the status page. It names no objects, since a viewer may not be allowed to list
 //! them.
 
-use kuorum_cache::{Store, UsageRow};
+use kuorum_cache::{Cache, UsageRow};
 use kuorum_schema::{Value, json};
 
-pub async fn gather(store: &Store) -> Value {
-    let report = match store.usage().await {
+pub async fn gather(cache: &Cache) -> Value {
+    let report = match cache.usage().await {
         Ok(report) => report,
         Err(problem) => return json!({"resources": [], "namespaces": [], "problem": problem}),
     };

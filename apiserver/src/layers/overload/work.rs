@@ -43,7 +43,7 @@ fn list_work(request: &Request, level_seats_max: u32) -> Work {
     let Some(resource) = resource(request) else { return Work::ONE };
 
     // A resource that is not cached is taken to be as large as the cache.
-    let cache_bytes = || request.app.store.memory_shares().objects() as u64;
+    let cache_bytes = || request.app.cache.memory_shares().objects() as u64;
     let DataSize { objects, bytes } = if resource.view().is_err() {
         DataSize { objects: cache_bytes() >> 10, bytes: cache_bytes() }
     } else {
@@ -78,7 +78,7 @@ pub fn resource(request: &Request) -> Option<Resource> {
     let info = request.info();
     let kinds = app.kinds.load();
     let kind = kinds.registry.resource(info.group, info.version, info.resource)?;
-    app.store
+    app.cache
         .resource(&kind.storage_prefix)
         .filter(|resource| !resource.is_loading())
 }

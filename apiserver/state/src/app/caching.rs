@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kuorum_apiserver_options::Config;
-use kuorum_cache::{CachePolicy, Evictable, Field, Resource, Store};
+use kuorum_cache::{Cache, CachePolicy, Evictable, Field, Resource};
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::object_meta;
 
@@ -28,7 +28,7 @@ fn evictable(kind: &Kind) -> Option<Evictable> {
 }
 
 /// Registers a kind with the cache.
-pub fn register(store: &Store, config: &Config, kind: &Arc<Kind>) -> Resource {
+pub fn register(cache: &Cache, config: &Config, kind: &Arc<Kind>) -> Resource {
     let is_disabled = config.memory.disables_cache(&kind.qualified_resource());
     let policy = match evictable(kind) {
         Some(part) if is_disabled => CachePolicy::Never(part),
@@ -44,7 +44,7 @@ pub fn register(store: &Store, config: &Config, kind: &Arc<Kind>) -> Resource {
     if spec.prefix == SECRETS {
         spec.fields.extend([ACCOUNT_NAME, ACCOUNT_UID].map(annotation));
     }
-    let resource = store.register_with(spec, policy);
+    let resource = cache.register_with(spec, policy);
     resource.set_weight(weight(kind));
     resource
 }

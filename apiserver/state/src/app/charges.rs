@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kuorum_apiserver_http::status::ApiError;
-use kuorum_cache::{CommitOutcome, Store, StoreError, Txn};
+use kuorum_cache::{Cache, CommitOutcome, StoreError, Txn};
 use kuorum_proto::v1;
 use kuorum_schema::Value;
 use parking_lot::Mutex;
@@ -98,14 +98,14 @@ impl ChargeQueues {
     /// Commits `txn` together with its charge.
     pub async fn commit(
         self: &Arc<Self>,
-        store: &Store,
+        cache: &Cache,
         charge: Arc<dyn NamespaceCharge>,
         txn: Txn,
         deadline: Instant,
     ) -> QueueOutcome {
         let (compares, ops) = txn.into_parts();
         let (done, outcome) = oneshot::channel();
-        self.enqueue(store, Write { charge, compares, ops, deadline, goes_alone: false, done });
+        self.enqueue(cache, Write { charge, compares, ops, deadline, goes_alone: false, done });
         match outcome.await {
             Ok(outcome) => QueueOutcome::Decided(outcome),
             Err(_dropped) => QueueOutcome::Returned,
@@ -123,7 +123,7 @@ impl ChargeQueues {
     }
 
     /// The channels need no bound of their own, because each write belongs to a request that holds a seat.
-    fn enqueue(self: &Arc<Self>, store: &Store, write: Write) {
+    fn enqueue(self: &Arc<Self>, cache: &Cache, write: Write) {
         let name = write.charge.queue_name();
         let mut queues = self.queues.lock();
         let first = match queues.get(&name) {
@@ -138,19 +138,19 @@ impl ChargeQueues {
         let (sender, arrivals) = mpsc::unbounded_channel();
         queues.insert(name.clone(), sender);
         // The queue has a task of its own, so that a request that is cancelled does not cancel its batch.
-        tokio::spawn(Queue::new(self.clone(), store.clone(), name, first, arrivals).run());
+        tokio::spawn(Queue::new(self.clone(), cache.clone(), name, first, arrivals).run());
     }
 }
 
 /// Whether the caches show that one of these preconditions does not hold.
-pub fn is_outdated(store: &Store, compares: &[v1::Compare]) -> bool {
-    let reached = store.revision();
-    compares.iter().any(|compare| is_contradicted(store, compare, reached))
+pub fn is_outdated(cache: &Cache, compares: &[v1::Compare]) -> bool {
+    let reached = cache.revision();
+    compares.iter().any(|compare| is_contradicted(cache, compare, reached))
 }
 
 /// Whether the caches, which have `reached` a revision, contradict a precondition. In doubt, they do not.
-fn is_contradicted(store: &Store, compare: &v1::Compare, reached: u64) -> bool {
-    let Some(resource) = store.resource_for_key(&compare.key) else {
+fn is_contradicted(cache: &Cache, compare: &v1::Compare, reached: u64) -> bool {
+    let Some(resource) = cache.resource_for_key(&compare.key) else {
         return false;
     };
 

@@ -140,7 +140,7 @@ impl Observer for CrdTracker {
 
 #[cfg(test)]
 mod tests {
-    use kuorum_cache::{ResourceSpec, Store, Txn, value};
+    use kuorum_cache::{Cache, ResourceSpec, Txn, value};
     use kuorum_cache_testing::InMemory;
     use tokio::time::{Duration, Instant};
 
@@ -158,20 +158,20 @@ mod tests {
 
     #[tokio::test]
     async fn change_is_pending_until_applied() {
-        let store = Store::memory();
+        let cache = Cache::memory();
         let spec = ResourceSpec {
             prefix: "/registry/g/things/".into(),
             namespaced: false,
             fields: vec![],
         };
-        let resource = store.register(spec);
-        store.start();
+        let resource = cache.register(spec);
+        cache.start();
 
         let tracker = CrdTracker::observe(&resource);
         let write = async |name: &str| {
             let value = value::pack(format!(r#"{{"metadata":{{"name":"{name}"}}}}"#).as_bytes(), 13);
             let txn = Txn::new().put(resource.key("", name), value);
-            store.commit(txn, Instant::now() + Duration::from_secs(10)).await.unwrap();
+            cache.commit(txn, Instant::now() + Duration::from_secs(10)).await.unwrap();
         };
         let first = tracker.take_batch();
         assert!(first.changed.all && tracker.is_pending("any"));
@@ -186,7 +186,7 @@ mod tests {
         assert!(tracker.is_pending("a") && !tracker.is_pending("c"));
 
         // Applying the batch fails, and one CRD is deleted in the meantime.
-        store
+        cache
             .commit(Txn::new().delete(resource.key("", "b")), Instant::now() + Duration::from_secs(10))
             .await
             .unwrap();

@@ -91,7 +91,7 @@ const CHECKS: &[Check] = &[
     Check {
         name: STORE,
         endpoints: &["healthz", "readyz"],
-        passes: |app| app.store.ready() && app.store.available(),
+        passes: |app| app.cache.ready() && app.cache.available(),
     },
     Check {
         name: KMS_PROVIDERS,

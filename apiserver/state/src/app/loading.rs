@@ -36,29 +36,29 @@ const API_DEFINITIONS: [&str; 2] =
 impl App {
     /// Whether all resources except the deferred ones are loaded, and the cluster's release is known.
     pub fn is_loaded(&self) -> bool {
-        self.store.ready() && self.features.initialized()
+        self.cache.ready() && self.features.initialized()
     }
 
     /// Waits until [`App::is_loaded`].
     pub async fn wait_loaded(&self) {
         self.features.wait().await;
-        self.store.wait_ready().await;
+        self.cache.wait_ready().await;
     }
 
     /// Whether the front-end is open, and has all built-in resources and all that it has ever had.
     pub fn has_all_resources(&self) -> bool {
-        self.store.ready() && self.store.next_deferred().is_none() && self.store.is_intact()
+        self.cache.ready() && self.cache.next_deferred().is_none() && self.cache.is_intact()
     }
 
     /// Waits until [`App::has_all_resources`], on a front-end that [is loaded](App::is_loaded).
     pub async fn wait_for_all_resources(&self) {
         self.wait_deferred().await;
-        self.store.wait_for_residence(|| self.store.is_intact()).await;
+        self.cache.wait_for_residence(|| self.cache.is_intact()).await;
     }
 
     /// Waits until each deferred resource is loaded, or has turned out not to fit.
     async fn wait_deferred(&self) {
-        while let Some(resource) = self.store.next_deferred() {
+        while let Some(resource) = self.cache.next_deferred() {
             resource.load_attempted().await;
         }
     }
@@ -72,13 +72,13 @@ impl App {
     }
 
     fn load_begun(&self) -> Instant {
-        self.store.last_unload().unwrap_or(self.started)
+        self.cache.last_unload().unwrap_or(self.started)
     }
 
     /// Fails with 429 if `resource` is deferred or unloaded. It is for watches and lists, whose clients are many, and
     /// must back off.
     pub fn check_loaded(&self, resource: &Resource) -> Result<(), ApiError> {
-        if resource.is_unloaded() || self.store.is_deferred(resource) {
+        if resource.is_unloaded() || self.cache.is_deferred(resource) {
             return Err(self.not_loaded(Priority::System).into());
         }
         Ok(())
@@ -86,7 +86,7 @@ impl App {
 
     /// Fails while this front-end cannot tell which APIs exist.
     pub fn check_apis_known(&self) -> Result<(), Undecided> {
-        if self.store.is_closed() && self.store.too_large().iter().any(|prefix| API_DEFINITIONS.contains(&&**prefix)) {
+        if self.cache.is_closed() && self.cache.too_large().iter().any(|prefix| API_DEFINITIONS.contains(&&**prefix)) {
             return Err(self.not_loaded(Priority::System));
         }
         Ok(())
@@ -94,7 +94,7 @@ impl App {
 
     /// Fails if a CRD or an APIService cannot be decrypted, so that its API would seem not to exist.
     pub fn check_apis_readable(&self) -> Result<(), Undecided> {
-        let mut definitions = API_DEFINITIONS.iter().filter_map(|prefix| self.store.resource(prefix));
+        let mut definitions = API_DEFINITIONS.iter().filter_map(|prefix| self.cache.resource(prefix));
         definitions
             .try_for_each(|resource| resource.check_all_readable(Namespaces::All))
             .map_err(|error| error.into_undecided())
@@ -103,16 +103,16 @@ impl App {
     /// Whether the authorizers have all objects that could grant `user` a permission. Until then, a denial is
     /// unreliable.
     pub fn can_authorize(&self, user: &User) -> bool {
-        self.is_loaded() && !self.store.is_closed() && !self.lacks_node_graph(user)
+        self.is_loaded() && !self.cache.is_closed() && !self.lacks_node_graph(user)
     }
 
     /// Whether `user` is a node, and the Pods that grant most of its permissions are still being loaded.
     pub fn lacks_node_graph(&self, user: &User) -> bool {
-        user.is_in(NODES) && self.store.resource(PODS).is_some_and(|pods| pods.is_loading())
+        user.is_in(NODES) && self.cache.resource(PODS).is_some_and(|pods| pods.is_loading())
     }
 
     pub async fn wait_for_node_graph(&self) {
-        if let Some(pods) = self.store.resource(PODS) {
+        if let Some(pods) = self.cache.resource(PODS) {
             pods.load_attempted().await;
         }
     }
@@ -120,12 +120,12 @@ impl App {
     /// Returns the error for a request that needs objects which are not loaded. It is a 429, because client-go resumes
     /// a watch after that, and lists again after any other.
     pub fn not_loaded(&self, priority: Priority) -> Undecided {
-        if self.features.initialized() && !self.store.ready() {
+        if self.features.initialized() && !self.cache.ready() {
             // The front-end has left service, and its clients must list again anyway.
             return Undecided::Unavailable(Cause::Loading, NOT_LOADED.to_owned());
         }
 
-        let is_closed = self.store.is_closed();
+        let is_closed = self.cache.is_closed();
         let backoff = match priority {
             Priority::Heartbeat | Priority::Critical => 1,
             _ => (RETRY_AFTER_GROWTH * self.load_begun().elapsed().as_secs_f64()).exp() as u32,

@@ -17,7 +17,7 @@ pub const UNREADABLE_ANNOTATION: &str = "kuorum/unreadable-values";
 const LEASE_AGE_MAX: Duration = Duration::from_secs(15);
 
 pub fn unreadable_values(app: &App) -> usize {
-    app.store.count_unreadable(u64::MAX)
+    app.cache.count_unreadable(u64::MAX)
 }
 
 /// Whether another running front-end can read values that this one cannot.
@@ -51,7 +51,7 @@ fn reads_more(app: &App, lease: &Object) -> bool {
         .and_then(|count| count.parse::<usize>().ok());
 
     // The Lease tells nothing of later values. If those counted, all front-ends would stand back for a new corrupt one.
-    is_ready && unreadable.is_some_and(|theirs| theirs < app.store.count_unreadable(lease.revision()))
+    is_ready && unreadable.is_some_and(|theirs| theirs < app.cache.count_unreadable(lease.revision()))
 }
 
 /// If Leases are encrypted too, that of another front-end may be unreadable itself. Its writer then has the key.

@@ -81,7 +81,7 @@ pub(super) fn resource_spec() -> ResourceSpec {
 
 /// Makes the front-end serve the cluster's release, and follows the key until the front-end has to stop.
 pub async fn run(app: Arc<App>) -> ReleaseError {
-    let key = VersionKey { keys: app.store.register(resource_spec()), app: &app };
+    let key = VersionKey { keys: app.cache.register(resource_spec()), app: &app };
     let changes = Arc::new(Changes::default());
     key.keys.add_event_handler(changes.clone());
 
@@ -103,12 +103,12 @@ struct VersionKey<'a> {
 
 impl VersionKey<'_> {
     async fn serve(&self, changes: &Notify) -> Result<Infallible, ReleaseError> {
-        let store = &self.app.store;
-        store.wait_ready().await;
+        let cache = &self.app.cache;
+        cache.wait_ready().await;
         if self.app.features.get().is_none() {
             let release = self.join().await?;
             self.app.serve_release(release)?;
-            store.announce_served(release);
+            cache.announce_served(release);
         }
 
         loop {
@@ -180,7 +180,7 @@ impl VersionKey<'_> {
             tracing::warn!("{warning}");
         }
 
-        let members = self.app.store.members().await;
+        let members = self.app.cache.members().await;
         let obstacles = obstacles(&members, self.app.config.etcd_prefix.as_str(), from.release, requested);
         if obstacles.is_empty() { Ok(()) } else { Err(obstacles.join("; ")) }
     }
@@ -204,8 +204,8 @@ impl VersionKey<'_> {
         }
 
         // A reload replaces the resources one at a time.
-        self.app.store.wait_ready().await;
-        self.app.store.fence(Instant::now() + TIMEOUT).await?;
+        self.app.cache.wait_ready().await;
+        self.app.cache.fence(Instant::now() + TIMEOUT).await?;
 
         let (ClusterVersion { release: cluster, .. }, unchanged) = self.read_or_create(served).await?;
         if cluster > served {
@@ -240,7 +240,7 @@ impl VersionKey<'_> {
     /// Nothing is written to an existing one, so that a front-end also starts on a store that is full.
     async fn read_or_create(&self, initial: Release) -> Result<(ClusterVersion, Expect), ReleaseError> {
         // A front-end whose Namespaces do not fit must still start.
-        let written = match self.app.store.resource(NAMESPACES) {
+        let written = match self.app.cache.resource(NAMESPACES) {
             Some(namespaces) => namespaces
                 .find(Namespaces::All, "", 1, |_| true)
                 .await?
@@ -283,7 +283,7 @@ impl VersionKey<'_> {
 
     /// Commits `txn`, and waits until the cache has the outcome. Returns whether the preconditions held.
     async fn commit(&self, txn: Txn) -> Result<bool, StoreError> {
-        let (revision, is_written) = match self.app.store.commit(txn, Instant::now() + TIMEOUT).await? {
+        let (revision, is_written) = match self.app.cache.commit(txn, Instant::now() + TIMEOUT).await? {
             CommitOutcome::Committed(revision) => (revision, true),
             CommitOutcome::Conflict { revision, .. } => (revision, false),
         };
@@ -293,8 +293,8 @@ impl VersionKey<'_> {
 
     /// Waits until every cache has reached `revision`.
     async fn wait_for(&self, revision: u64) -> Result<(), StoreError> {
-        if self.app.store.revision() < revision {
-            self.app.store.fence(Instant::now() + TIMEOUT).await?;
+        if self.app.cache.revision() < revision {
+            self.app.cache.fence(Instant::now() + TIMEOUT).await?;
         }
         Ok(())
     }

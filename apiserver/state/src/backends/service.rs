@@ -37,8 +37,8 @@ impl ServiceRef {
 
     /// Fails if the Service or its endpoints would only seem to be missing: they are unloaded, or cannot be decrypted.
     pub fn check_resolvable(&self, app: &App) -> Result<(), Undecided> {
-        let services = app.store.resource(SERVICES);
-        let slices = app.store.resource(SLICES);
+        let services = app.cache.resource(SERVICES);
+        let slices = app.cache.resource(SLICES);
         services
             .iter()
             .chain(&slices)

@@ -144,9 +144,9 @@ impl CrdReconciler<'_> {
             let Some(kind) = before.kinds.first() else { continue };
             if self.served.contains_key(&name) {
                 // Their clients reconnect, and get the new schema.
-                self.app.store.finish_watches(&kind.storage_prefix);
+                self.app.cache.finish_watches(&kind.storage_prefix);
             } else {
-                self.app.store.unregister(&kind.storage_prefix);
+                self.app.cache.unregister(&kind.storage_prefix);
                 monitoring::remove_crd(&name);
             }
         }
@@ -162,7 +162,7 @@ impl CrdReconciler<'_> {
             .map(|(name, object)| (name.clone(), object.clone(), existing(name)));
         let objects: Vec<_> = objects.collect();
         let app = self.app.clone();
-        let unload_count = app.store.unload_count();
+        let unload_count = app.cache.unload_count();
 
         // Parsing a large CRD takes milliseconds, so it runs off the worker threads.
         let parse = tokio::task::spawn_blocking(move || {
@@ -176,9 +176,9 @@ impl CrdReconciler<'_> {
             for changed in objects {
                 let is_new = matches!(changed, (_, Some(_), None));
                 if is_new && !parsed.is_empty() {
-                    app.store.close_unless_room();
+                    app.cache.close_unless_room();
                 }
-                if app.store.unload_count() != unload_count {
+                if app.cache.unload_count() != unload_count {
                     break;
                 }
                 parsed.extend([parse(changed)]);
@@ -187,7 +187,7 @@ impl CrdReconciler<'_> {
         });
 
         let parsed = parse.await?;
-        if self.app.store.unload_count() != unload_count {
+        if self.app.cache.unload_count() != unload_count {
             return Err(ServingError::Unloaded);
         }
         Ok(parsed)
@@ -197,19 +197,19 @@ impl CrdReconciler<'_> {
     /// served too, so that they can be deleted.
     async fn load(&self, kinds: impl Iterator<Item = &Arc<Kind>>) -> Result<(), Elapsed> {
         let deadline = Instant::now() + LOAD_TIMEOUT;
-        let store = &self.app.store;
+        let cache = &self.app.cache;
         let mut resources = Vec::new();
 
         for kind in kinds.filter(|kind| kind.descriptor.storage.is_none()) {
             monitoring::add_crd(format!("{}.{}", kind.descriptor.plural, kind.descriptor.group));
             let spec = resource_spec(kind);
-            if store
+            if cache
                 .resource(&spec.prefix)
                 .is_some_and(|existing| !is_same_spec(existing.spec(), &spec))
             {
-                store.unregister(&spec.prefix);
+                cache.unregister(&spec.prefix);
             }
-            resources.push(caching::register(store, &self.app.config, kind));
+            resources.push(caching::register(cache, &self.app.config, kind));
         }
 
         for resource in resources {
@@ -236,7 +236,7 @@ impl CrdReconciler<'_> {
         let mut resources = served
             .kinds
             .iter()
-            .filter_map(|kind| self.app.store.resource(&kind.storage_prefix));
+            .filter_map(|kind| self.app.cache.resource(&kind.storage_prefix));
         if hidden.is_empty() || !resources.all(|resource| resource.view().is_ok_and(|view| view.snapshot().is_empty()))
         {
             return;

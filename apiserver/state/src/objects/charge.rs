@@ -87,15 +87,15 @@ impl StatusCharge {
         let (compares, _) = txn.clone().into_parts();
 
         loop {
-            if is_outdated(&app.store, &compares) {
+            if is_outdated(&app.cache, &compares) {
                 // In the queue, this conflict would cost a whole batch a round trip. The preconditions are sent alone
                 // instead, so that the store confirms it and returns the current object.
-                let outcome = app.store.commit(Txn::from_parts(compares.clone(), Vec::new()), deadline).await;
+                let outcome = app.cache.commit(Txn::from_parts(compares.clone(), Vec::new()), deadline).await;
                 if !matches!(outcome, Ok(CommitOutcome::Committed(_))) {
                     return Ok(outcome);
                 }
             } else {
-                match app.charges.commit(&app.store, self.clone(), txn.clone(), deadline).await {
+                match app.charges.commit(&app.cache, self.clone(), txn.clone(), deadline).await {
                     QueueOutcome::Decided(outcome) => return Ok(outcome),
                     QueueOutcome::Returned => {}
                 }

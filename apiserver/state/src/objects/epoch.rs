@@ -27,13 +27,13 @@ pub enum AdmissionEpoch {
 impl AdmissionEpoch {
     /// Returns an epoch whose configuration this front-end's plugins have already observed.
     pub async fn current(request: &ResourceRequest<'_>) -> Result<Self, ApiError> {
-        let store = &request.app.store;
-        let revision = store
+        let cache = &request.app.cache;
+        let revision = cache
             .resource(PREFIX)
             .and_then(|keys| keys.view().ok()?.get("", NAME))
             .map(|key| key.revision());
         // The keys of one transaction reach the caches one at a time, so the configuration may lag the epoch key.
-        if revision.is_some_and(|revision| revision > store.revision()) {
+        if revision.is_some_and(|revision| revision > cache.revision()) {
             fence(request.app, request.deadline).await?;
         }
         Ok(revision.map_or(Self::Initial, Self::Revision))

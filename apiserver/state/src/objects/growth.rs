@@ -22,8 +22,8 @@ impl ObjectStorage<'_> {
         new: &Value,
         encoded: &EncodedObject,
     ) -> Result<(), ApiError> {
-        let store = &self.request.app.store;
-        if !store.is_short() {
+        let cache = &self.request.app.cache;
+        if !cache.is_short() {
             return Ok(());
         }
 
@@ -45,7 +45,7 @@ impl ObjectStorage<'_> {
             stored_bytes,
             is_essential,
         };
-        store.check_growth(&self.resource, growth).map_err(store_error)
+        cache.check_growth(&self.resource, growth).map_err(store_error)
     }
 
     /// A deletion must be able to finish, even if the object then shares less with its replicas.

@@ -179,12 +179,12 @@ impl<'a> Observed<'a> {
         }
 
         let request = self.objects.request;
-        let Some(revision) = request.app.store.unseen_write(|| self.key().unwrap_or_default()) else {
+        let Some(revision) = request.app.cache.unseen_write(|| self.key().unwrap_or_default()) else {
             return;
         };
 
         let until = request.deadline.min(tokio::time::Instant::now() + OWN_WRITE_WAIT);
-        Box::pin(request.app.store.wait_for_revision(revision, until)).await;
+        Box::pin(request.app.cache.wait_for_revision(revision, until)).await;
         self.catch_up();
     }
 

@@ -46,7 +46,7 @@ impl ObjectStorage<'_> {
 
     fn check_size(&self, encoded: &EncodedObject) -> Result<(), ApiError> {
         let json = encoded.json();
-        let request_bytes_max = self.request.app.store.request_bytes_max().min(MESSAGE_BYTES_MAX);
+        let request_bytes_max = self.request.app.cache.request_bytes_max().min(MESSAGE_BYTES_MAX);
         // No object is larger in protobuf than in JSON.
         if json.len() + FRAME_BYTES <= request_bytes_max / 2 {
             return Ok(());

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_telemetry::traces::Span;
-use kuorum_cache::{CommitOutcome, Expect, Object, Store, StoreError, Txn};
+use kuorum_cache::{Cache, CommitOutcome, Expect, Object, StoreError, Txn};
 use kuorum_diagnostics::steps::Step;
 use kuorum_schema::bug;
 use smallvec::SmallVec;
@@ -118,7 +118,7 @@ impl Transaction {
         let base = request.base;
         let bytes = self.txn.written_bytes();
         let is_create = self.is_create;
-        let commit = self.commit_to(&request.app.store, &request.app.charges, request.deadline, &base.span);
+        let commit = self.commit_to(&request.app.cache, &request.app.charges, request.deadline, &base.span);
         commit.inspect(move |outcome| {
             if outcome.is_ok() {
                 base.record.written_bytes.add(bytes);
@@ -134,7 +134,7 @@ impl Transaction {
     /// Not an `async fn`, whose future would hold both the arguments and the variables that they are moved into.
     fn commit_to<'a>(
         self,
-        store: &'a Store,
+        cache: &'a Cache,
         charges: &'a ChargeQueues,
         deadline: tokio::time::Instant,
         parent: &Span,
@@ -150,7 +150,7 @@ impl Transaction {
                 Some(charge) => Box::pin(charge.commit(txn)).await?,
                 None => {
                     let started = tokio::time::Instant::now();
-                    store
+                    cache
                         .commit(txn, deadline)
                         .await
                         .inspect(|_| charges.record_latency(started.elapsed()))
@@ -160,14 +160,14 @@ impl Transaction {
             let revision = committed_revision(outcome, &reasons, span)?;
             if waits_for_caches {
                 let until = deadline.min(tokio::time::Instant::now() + CACHES_WAIT_MAX);
-                store.wait_for_revision(revision, until).await;
+                cache.wait_for_revision(revision, until).await;
             }
 
             // The response need not wait for the caches, but the next writer of the object must.
             if !locks.is_empty() {
-                let store = store.clone();
+                let cache = cache.clone();
                 tokio::spawn(async move {
-                    store.wait_for_revision(revision, deadline).await;
+                    cache.wait_for_revision(revision, deadline).await;
                     drop(locks);
                 });
             }
@@ -218,8 +218,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_conflict_names_the_reason_of_its_precondition() {
-        let store = Store::memory();
-        store.start();
+        let cache = Cache::memory();
+        cache.start();
         let deadline = tokio::time::Instant::now() + Duration::from_secs(30);
         let mut transaction = Transaction::for_object("/object".to_owned(), None);
         transaction
@@ -229,7 +229,7 @@ mod tests {
         transaction.require(PreconditionReason::Namespace, "/namespace".to_owned(), 7);
 
         let charges = ChargeQueues::default();
-        let outcome = transaction.commit_to(&store, &charges, deadline, &Span::NONE).await;
+        let outcome = transaction.commit_to(&cache, &charges, deadline, &Span::NONE).await;
         assert_matches!(outcome, Err(AttemptError::Conflict { reason: PreconditionReason::Crd, .. }));
     }
 }

@@ -34,18 +34,18 @@ pub fn parse_for_get(request: &ResourceRequest<'_>, text: &str) -> Result<u64, A
 
 /// Waits until the cache has reached `revision`. Fails with 504 on timeout.
 pub async fn wait_for_revision(request: &ResourceRequest<'_>, revision: u64) -> Result<(), ApiError> {
-    let store = &request.app.store;
-    if store.revision() >= revision {
+    let cache = &request.app.cache;
+    if cache.revision() >= revision {
         return Ok(());
     }
 
     // Another front-end may have just acknowledged that revision. If it exists, a fence brings it in.
     fence(request.app, request.deadline).await?;
     let deadline = request.deadline.min(Instant::now() + FUTURE_WAIT);
-    if store.wait_for_revision(revision, deadline).await {
+    if cache.wait_for_revision(revision, deadline).await {
         return Ok(());
     }
-    Err(ApiError::version_too_large(revision, store.revision()))
+    Err(ApiError::version_too_large(revision, cache.revision()))
 }
 
 /// Maps a failure to read a revision to an API error.

@@ -28,7 +28,7 @@ fn cached_protobuf(request: &ResourceRequest<'_>, json: &[u8]) -> Option<Vec<u8>
         return None;
     }
 
-    let resource = request.app.store.resource(&request.kind.storage_prefix)?;
+    let resource = request.app.cache.resource(&request.kind.storage_prefix)?;
     let json = str::from_utf8(json).ok()?;
     let name = match request.info.name() {
         "" => stored::member(stored::member(json, "metadata")?, "name")?.trim_matches('"'),

@@ -6,7 +6,7 @@ use kuorum_apiserver_controllers::{bootstrap, crds};
 use kuorum_apiserver_options::Config;
 use kuorum_apiserver_state::app::release;
 use kuorum_apiserver_state::custom;
-use kuorum_cache::{Store, Txn};
+use kuorum_cache::{Cache, Txn};
 use kuorum_cache_testing::{InMemory, MemoryBackend};
 use kuorum_schema::{Value, json};
 use kuorum_test_support::wait::until_true;
@@ -21,7 +21,7 @@ const PODS: &str = "/api/v1/namespaces/default/pods";
 const TERM: &str = "/registry/kuorum/terms/kuorum-controllers";
 
 fn backend(server: &Server) -> &MemoryBackend {
-    server.store.memory_backend().unwrap()
+    server.cache.memory_backend().unwrap()
 }
 
 async fn wait_for_held_write(server: &Server) {
@@ -62,8 +62,8 @@ async fn request_deletions(server: &Server) -> Vec<String> {
 #[tokio::test(start_paused = true)]
 async fn the_next_leader_finishes_work_that_was_cut_off_at_any_write() {
     const CONTROLLERS: &str = "garbagecollector,namespace,podgc,pvc-protection";
-    let server = Server::before_loading(without_service_accounts(), Store::memory());
-    server.store.start();
+    let server = Server::before_loading(without_service_accounts(), Cache::memory());
+    server.cache.start();
     tokio::spawn(release::run(server.app.clone()));
     tokio::spawn(custom::run(server.app.clone()));
     bootstrap::run(server.app.clone(), 6443).await;
@@ -174,7 +174,7 @@ async fn no_write_of_a_deposed_leader_takes_effect() {
     // A leader also begins a new term if a restore has taken away its key.
     successor.kill().await;
     server
-        .store
+        .cache
         .commit(Txn::new().delete(TERM), Instant::now() + TIMEOUT)
         .await
         .unwrap();
@@ -189,7 +189,7 @@ async fn front_ends_with_the_same_address_settle_on_one_leader() {
     let _second = server.run_controllers("garbagecollector");
     pass_seconds(3).await;
 
-    let terms = server.store.resource_for_key(TERM.as_bytes()).unwrap();
+    let terms = server.cache.resource_for_key(TERM.as_bytes()).unwrap();
     let current_term = || terms.view().unwrap().get("", "kuorum-controllers").unwrap().revision();
     let term = current_term();
     // Renewals carry the real time, so a longer pause would let the Lease expire.

@@ -24,7 +24,7 @@ async fn namespaces_that_hang_delay_no_other() {
         delete_new_namespace(&format!("old-{number}")).await;
     }
 
-    let backend = server.store.memory_backend().unwrap();
+    let backend = server.cache.memory_backend().unwrap();
     backend.hold_transactions_after(0);
     let _controllers = server.run_controllers("namespace");
     pass_seconds(2).await;

@@ -81,8 +81,8 @@ async fn pods_that_share_a_revision_are_counted_separately() {
         restore = restore.put(pods.key("default", name), pods.view().unwrap().get("default", name).unwrap().stored());
     }
 
-    server.store.memory_backend().unwrap().share_revisions();
-    server.store.commit(restore, Instant::now() + TIMEOUT).await.unwrap();
+    server.cache.memory_backend().unwrap().share_revisions();
+    server.cache.commit(restore, Instant::now() + TIMEOUT).await.unwrap();
 
     server.post(CONFIG_MAPS, &config_map("any")).await.is(201);
     let quota = json!({"metadata": {"name": "q"}, "spec": {"hard": {"cpu": "10", "configmaps": "1"}}});

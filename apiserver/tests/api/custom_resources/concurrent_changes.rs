@@ -37,7 +37,7 @@ async fn create_during_change(fixture: &Fixture, path: &str, value: Value) -> Te
     fixture.define_widgets().await;
     fixture.add_mutating_webhook(rule("CREATE", "widgets"), json!([])).await;
 
-    let backend = fixture.server.store.memory_backend().unwrap();
+    let backend = fixture.server.cache.memory_backend().unwrap();
     let object = widget("a", json!({}));
     let mut create = pin!(fixture.server.post(WIDGETS, &object));
     backend.hold_transactions_after(0);

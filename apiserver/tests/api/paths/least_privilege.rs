@@ -106,7 +106,7 @@ impl Permission {
 
 fn snapshots(subject: &Subject) -> Vec<(Arc<Kind>, Snapshot)> {
     let snapshot = |kind: &Arc<Kind>| {
-        Some((kind.clone(), subject.server.store.resource(&kind.storage_prefix)?.view().ok()?.snapshot()))
+        Some((kind.clone(), subject.server.cache.resource(&kind.storage_prefix)?.view().ok()?.snapshot()))
     };
     subject.server.app.kinds.load().registry.iter().filter_map(snapshot).collect()
 }
@@ -153,7 +153,7 @@ async fn try_each_permission(subject: Subject) -> usize {
     for permission in &permissions {
         subject.create_objects().await;
         let user = permission.user();
-        let revision = subject.server.store.revision();
+        let revision = subject.server.cache.revision();
         let before = snapshots(&subject);
 
         let probes = subject.probes(permission.subresource, &METHODS[..5]);
@@ -162,7 +162,7 @@ async fn try_each_permission(subject: Subject) -> usize {
             permission.check_response(&subject, outcome, &format!("{user}: {probe:?}"));
         }
 
-        if subject.server.store.revision() != revision {
+        if subject.server.cache.revision() != revision {
             for changed in stored(before).symmetric_difference(&stored(snapshots(&subject))) {
                 assert!(
                     permission.may_change(&subject, changed),

@@ -71,7 +71,7 @@ impl Client {
         let request = self.front_end.world.observations.lock().begin(key, Call::Get);
         let deadline = self.front_end.deadline();
         let read = async {
-            self.front_end.store.fence(deadline).await?;
+            self.front_end.cache.fence(deadline).await?;
             self.front_end.registers.read("", key, deadline).await
         };
         let object = match read.await {
@@ -97,7 +97,7 @@ impl Client {
         let world = self.front_end.world.clone();
         let request = world.observations.lock().begin(key, call);
 
-        match self.front_end.store.commit(txn, self.front_end.deadline()).await {
+        match self.front_end.cache.commit(txn, self.front_end.deadline()).await {
             Ok(CommitOutcome::Committed(revision)) => {
                 world.observations.lock().end(request, Outcome::Done);
                 self.known.remove(key);
@@ -148,8 +148,8 @@ impl Client {
 
     /// Returns whether the list succeeded.
     async fn list(&self) -> bool {
-        let FrontEnd { store, registers, .. } = &self.front_end;
-        let is_current = store.fence(self.front_end.deadline()).await.is_ok();
+        let FrontEnd { cache, registers, .. } = &self.front_end;
+        let is_current = cache.fence(self.front_end.deadline()).await.is_ok();
         // Even a stale cache must be right for its revision.
         let Ok(snapshot) = registers.view().map(|view| view.snapshot()) else {
             return false;
@@ -158,8 +158,8 @@ impl Client {
     }
 
     async fn list_at_old_revision(&self) {
-        let FrontEnd { store, registers, .. } = &self.front_end;
-        let revision = store.revision().saturating_sub(rand::random_range(0..10)).max(1);
+        let FrontEnd { cache, registers, .. } = &self.front_end;
+        let revision = cache.revision().saturating_sub(rand::random_range(0..10)).max(1);
         if let Ok(snapshot) = registers.snapshot_at(revision, self.front_end.deadline()).await {
             self.front_end.observe_list(&snapshot).await;
         }
@@ -167,8 +167,8 @@ impl Client {
 
     /// Changes several objects of the watched collection in one transaction, if each then gets its own revision.
     async fn write_group(&self) {
-        let FrontEnd { world, store, registers, .. } = &self.front_end;
-        if store.feature_level() < REVISION_PER_CHANGE_LEVEL {
+        let FrontEnd { world, cache, registers, .. } = &self.front_end;
+        if cache.feature_level() < REVISION_PER_CHANGE_LEVEL {
             return;
         }
 
@@ -177,14 +177,14 @@ impl Client {
             false => txn.put_with_ttl(registers.key("", name), encode(name, world.observations.lock().new_value()), 1),
         };
         let txn = GROUPS[rand::random_range(0..GROUPS.len())].into_iter().fold(Txn::new(), change);
-        if let Ok(CommitOutcome::Committed(revision)) = store.commit(txn, self.front_end.deadline()).await {
+        if let Ok(CommitOutcome::Committed(revision)) = cache.commit(txn, self.front_end.deadline()).await {
             report::event("operation, write of several objects", revision);
         }
     }
 
     async fn renew_lease(&self, key: &str) {
         let txn = Txn::new().put_with_ttl([LEASES, key].concat(), encode(key, 0), 1);
-        if self.front_end.store.commit(txn, self.front_end.deadline()).await.is_ok() {
+        if self.front_end.cache.commit(txn, self.front_end.deadline()).await.is_ok() {
             report::event("operation, write that expires", key);
         }
     }

@@ -36,7 +36,7 @@ impl FrontEnd {
 
 impl<'a> Informer<'a> {
     async fn start(front_end: &'a FrontEnd) -> Option<Self> {
-        let FrontEnd { store, registers, name, .. } = front_end;
+        let FrontEnd { cache, registers, name, .. } = front_end;
         let selector = Selector {
             name: rand::random_ratio(1, 4).then(|| KEYS[rand::random_range(0..KEYS.len())]),
             color: rand::random_ratio(2, 3).then(|| color(rand::random())),
@@ -45,9 +45,9 @@ impl<'a> Informer<'a> {
 
         let has_initial_events = rand::random();
         let revision = match (has_initial_events, rand::random()) {
-            (true, true) => store.fence(front_end.deadline()).await.ok()?,
-            (true, false) | (false, true) => store.revision(),
-            (false, false) => store.revision().saturating_sub(rand::random_range(0..20)).max(1),
+            (true, true) => cache.fence(front_end.deadline()).await.ok()?,
+            (true, false) | (false, true) => cache.revision(),
+            (false, false) => cache.revision().saturating_sub(rand::random_range(0..20)).max(1),
         };
         let start = if has_initial_events {
             WatchStart::State
@@ -80,8 +80,8 @@ impl<'a> Informer<'a> {
         if end.is_none() && rand::random_ratio(1, 3) {
             // Events pile up during the pause, and more follow the end.
             self.front_end.pause().await;
-            let last = self.front_end.store.revision();
-            self.front_end.store.finish_watches(REGISTERS);
+            let last = self.front_end.cache.revision();
+            self.front_end.cache.finish_watches(REGISTERS);
             self.front_end.pause().await;
 
             end = self.read().await;

@@ -42,7 +42,7 @@ impl FrontEnd {
             if self.write_probe().await {
                 committed_at = report::now();
             }
-            if !self.store.available() {
+            if !self.cache.available() {
                 unready_at = report::now();
             }
 
@@ -69,7 +69,7 @@ impl FrontEnd {
     /// Returns whether the write was committed.
     async fn write_probe(&self) -> bool {
         let txn = Txn::new().put([LEASES, &self.name].concat(), encode(&self.name, 0));
-        let outcome = self.store.commit(txn, Instant::now() + WRITE_TIMEOUT).await;
+        let outcome = self.cache.commit(txn, Instant::now() + WRITE_TIMEOUT).await;
         let Ok(CommitOutcome::Committed(revision)) = outcome else {
             return false;
         };
@@ -80,7 +80,7 @@ impl FrontEnd {
     }
 
     fn check_lag(&self) {
-        let revision = self.store.revision();
+        let revision = self.cache.revision();
         let missed = self
             .world
             .probes
@@ -88,7 +88,7 @@ impl FrontEnd {
             .iter()
             .copied()
             .find(|(_, acknowledged)| *acknowledged > revision);
-        if let Some((at, missed)) = missed.filter(|(at, _)| report::now() - *at > LAG_MAX && !self.store.is_stale()) {
+        if let Some((at, missed)) = missed.filter(|(at, _)| report::now() - *at > LAG_MAX && !self.cache.is_stale()) {
             let message = format!("{} serves watches, but lacks revision {missed} from {at:?}", self.name);
             report::violation(Check::WatchLag, message);
         }
@@ -99,7 +99,7 @@ impl FrontEnd {
         // Compression would shrink a regular padding to nothing.
         let value = encode_padded("large", 0, &Alphanumeric.sample_string(&mut rand::rng(), LARGE_VALUE_BYTES));
         let txn = Txn::new().put([LEASES, "large"].concat(), value);
-        match self.store.commit(txn, Instant::now() + NARROW_PAUSE_MAX).await {
+        match self.cache.commit(txn, Instant::now() + NARROW_PAUSE_MAX).await {
             Ok(_) => report::event("operation, write of a large value", &self.name),
             Err(error) => report::violation(Check::Progress, format!("a large value was not written: {error}")),
         }

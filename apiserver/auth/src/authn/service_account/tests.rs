@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kuorum_cache::{ResourceSpec, Store, Txn, value};
+use kuorum_cache::{Cache, ResourceSpec, Txn, value};
 use kuorum_cache_testing::InMemory;
 use kuorum_schema::{Value, json};
 
@@ -17,36 +17,36 @@ const API: &str = "https://api.example";
 
 /// A store with the resources that tokens reference, a verifier and an issuer.
 struct Fixture {
-    store: Store,
+    cache: Cache,
     verifier: Verifier,
     issuer: Issuer,
 }
 
 impl Fixture {
     async fn new() -> Self {
-        let store = Store::memory();
+        let cache = Cache::memory();
         for plural in ["serviceaccounts", "pods", "secrets", "nodes"] {
-            store.register(ResourceSpec {
+            cache.register(ResourceSpec {
                 prefix: format!("/registry/core/{plural}/"),
                 namespaced: plural != "nodes",
                 fields: Vec::new(),
             });
         }
 
-        store.start();
-        store.wait_ready().await;
+        cache.start();
+        cache.wait_ready().await;
         let verifier = Verifier {
             issuers: vec![ISSUER.to_owned(), "https://old.example".to_owned()],
             keys: Arc::new(Keys::fixed([RSA, P256].into_iter().flat_map(|pem| keys_in_pem(pem).unwrap()).collect())),
             signer: None,
             audiences: vec![API.to_owned()],
             lookup: true,
-            objects: Arc::new(Objects::new(store.clone())),
+            objects: Arc::new(Objects::new(cache.clone())),
             legacy_uses: None,
         };
 
         let issuer = Issuer::new(ISSUER.to_owned(), SigningKey::from_pem(RSA).unwrap());
-        let fixture = Fixture { store, verifier, issuer };
+        let fixture = Fixture { cache, verifier, issuer };
         fixture
             .put("serviceaccounts/ns/sa", json!({"metadata": {"name": "sa", "namespace": "ns", "uid": "sa-uid"}}))
             .await;
@@ -58,19 +58,19 @@ impl Fixture {
         let at = json.find("\"metadata\":{").map_or(1, |at| at + "\"metadata\":{".len());
         let key = format!("/registry/core/{key}");
         let result = self
-            .store
+            .cache
             .commit(Txn::new().put(key, value::pack(json.as_bytes(), at as u32)), deadline())
             .await;
         result.unwrap();
-        self.store.fence(deadline()).await.unwrap();
+        self.cache.fence(deadline()).await.unwrap();
     }
 
     async fn remove(&self, key: &str) {
-        self.store
+        self.cache
             .commit(Txn::new().delete(format!("/registry/core/{key}")), deadline())
             .await
             .unwrap();
-        self.store.fence(deadline()).await.unwrap();
+        self.cache.fence(deadline()).await.unwrap();
     }
 
     fn spec(&self) -> TokenSpec {

@@ -16,7 +16,7 @@ use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 
 use super::listing::{Listing, LoadError, Reader};
-use crate::inner::StoreInner;
+use crate::inner::CacheInner;
 use crate::policy::{CachePolicy, Evictable};
 use crate::resource::{DecodedValue, Resource};
 
@@ -78,12 +78,12 @@ enum Outcome {
 
 impl BackgroundLoads {
     /// Starts the loads that are due. `reader` must read from the session's member.
-    pub fn start(&mut self, store: &StoreInner, reader: &Reader, position: Option<v1::Position>) {
+    pub fn start(&mut self, cache: &CacheInner, reader: &Reader, position: Option<v1::Position>) {
         for cause in [Cause::Registered, Cause::Deferred, Cause::Evicted, Cause::Unloaded] {
             let resource = match cause {
                 _ if self.running.iter().any(|load| load.cause == cause) => None,
-                Cause::Registered => store.next_registered(),
-                Cause::Deferred => store.next_deferred(),
+                Cause::Registered => cache.next_registered(),
+                Cause::Deferred => cache.next_deferred(),
                 Cause::Evicted => self.evicted.pop().filter(Resource::is_uncached),
                 Cause::Unloaded => self.unloaded.pop().filter(Resource::is_unloaded),
             };
@@ -95,7 +95,7 @@ impl BackgroundLoads {
             };
 
             let reader = Reader { idle_timeout: IDLE_TIMEOUT, ..reader.clone() };
-            let task = tokio::spawn(load(reader, range, resource.clone(), store.context.progress.revision()));
+            let task = tokio::spawn(load(reader, range, resource.clone(), cache.context.progress.revision()));
             self.running.push(Load {
                 resource,
                 cause,
@@ -103,23 +103,23 @@ impl BackgroundLoads {
                 task: AbortOnDropHandle::new(task),
                 backlog: Vec::new(),
                 backlog_bytes: 0,
-                backlog_bytes_max: BACKLOG_BYTES_MAX.min(store.context.memory.shares().transient()),
+                backlog_bytes_max: BACKLOG_BYTES_MAX.min(cache.context.memory.shares().transient()),
             });
         }
     }
 
     /// Has the next calls of [`BackgroundLoads::start`] load the evicted resources that fit again.
-    pub fn reconsider_evicted(&mut self, store: &StoreInner) {
-        self.evicted = store.resources();
+    pub fn reconsider_evicted(&mut self, cache: &CacheInner) {
+        self.evicted = cache.resources();
         self.evicted.retain(|resource| {
             resource.is_uncached() && resource.policy() == CachePolicy::IfRoom(Evictable::Everything)
         });
     }
 
     /// Returns whether the next calls of [`BackgroundLoads::start`] try to load the unloaded resources again.
-    pub fn reconsider_unloaded(&mut self, store: &StoreInner) -> bool {
+    pub fn reconsider_unloaded(&mut self, cache: &CacheInner) -> bool {
         // Two loads at once could fail where each would succeed, and one may be about to unload its resource.
-        if !store.context.unloads.is_closed() || !self.running.is_empty() {
+        if !cache.context.unloads.is_closed() || !self.running.is_empty() {
             return false;
         }
 
@@ -128,7 +128,7 @@ impl BackgroundLoads {
             return false;
         }
 
-        self.unloaded = store.unloaded();
+        self.unloaded = cache.unloaded();
         self.paused_since = None;
         self.attempts_duration = Duration::ZERO;
         true
@@ -150,7 +150,7 @@ impl BackgroundLoads {
     }
 
     /// Waits for a load to end, and makes its resource readable if it has succeeded. Cancel safe.
-    pub async fn finish_next(&mut self, store: &Weak<StoreInner>) {
+    pub async fn finish_next(&mut self, cache: &Weak<CacheInner>) {
         if self.running.is_empty() {
             return std::future::pending().await;
         }
@@ -167,8 +167,8 @@ impl BackgroundLoads {
                 tracing::info!(prefix = resource.spec().prefix, "a resource fits into memory again");
                 resource.replace(values, revision, &backlog, started);
             }
-            Outcome::TooLarge(bytes) => match store.upgrade() {
-                Some(store) if resource.is_loading() => store.make_room_for(&resource, bytes),
+            Outcome::TooLarge(bytes) => match cache.upgrade() {
+                Some(cache) if resource.is_loading() => cache.make_room_for(&resource, bytes),
                 // A later attempt displaces no other resource, or two could take turns.
                 _ => tracing::debug!(prefix = resource.spec().prefix, "a resource still does not fit"),
             },
@@ -236,7 +236,7 @@ async fn list(
         return Err(LoadError::TooLarge);
     }
 
-    let fits = |store: &StoreInner, bytes| store.has_room_to_load(resource, bytes);
+    let fits = |cache: &CacheInner, bytes| cache.has_room_to_load(resource, bytes);
     reader.read(vec![range], std::slice::from_ref(resource), listing, fits).await?;
     if listing.revision < since {
         return Err(Status::unavailable("the member is behind this front-end").into());
@@ -245,7 +245,7 @@ async fn list(
 }
 
 async fn is_worth_caching(reader: &Reader, resource: &Resource) -> Result<bool, Status> {
-    let room = reader.store.upgrade().map_or(0, |store| store.room_for_return());
+    let room = reader.cache.upgrade().map_or(0, |cache| cache.room_for_return());
     let size = reader.count(&resource.spec().prefix, room + 1).await?;
     Ok(size.cached_bytes() < room as u64)
 }

@@ -12,7 +12,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, interval_at};
 use tonic::Status;
 
-use crate::inner::StoreInner;
+use crate::inner::CacheInner;
 use crate::key::resource_prefix;
 use crate::memory::{DataSize, Subtotal};
 use crate::policy::Evictable;
@@ -51,7 +51,7 @@ impl From<Status> for LoadError {
 #[derive(Clone)]
 pub(super) struct Reader {
     pub client: ReadClient,
-    pub store: Weak<StoreInner>,
+    pub cache: Weak<CacheInner>,
     pub keyspace: Arc<Keyspace>,
     pub contact: Arc<LeaderContact>,
     /// How long the member may send nothing, neither a chunk nor other bulk data.
@@ -90,7 +90,7 @@ impl Reader {
         ranges: Vec<v1::RangeRequest>,
         resources: &[Resource],
         listing: &mut Listing,
-        fits: impl Fn(&StoreInner, usize) -> bool,
+        fits: impl Fn(&CacheInner, usize) -> bool,
     ) -> Result<(), LoadError> {
         let by_prefix: Arc<Resources> = Arc::new(
             resources
@@ -105,28 +105,28 @@ impl Reader {
         let mut checked_bytes = 0;
         while let Some(part) = parts.try_next().await? {
             listing.append(part);
-            let store = self
-                .store
+            let cache = self
+                .cache
                 .upgrade()
                 .ok_or_else(|| Status::cancelled("this front-end is shutting down"))?;
-            listing.update_subtotal(&store);
+            listing.update_subtotal(&cache);
             // `fits` measures the heap, which takes a third as long as decoding a chunk.
-            let step_bytes = store.context.memory.shares().significant_resource() / CHECKS_PER_SIGNIFICANT_SIZE;
+            let step_bytes = cache.context.memory.shares().significant_resource() / CHECKS_PER_SIGNIFICANT_SIZE;
             if listing.bytes.abs_diff(checked_bytes) < step_bytes {
                 continue;
             }
 
             checked_bytes = listing.bytes;
-            if fits(&store, listing.bytes) {
+            if fits(&cache, listing.bytes) {
                 continue;
             }
 
             listing.evict_bodies(resources).await;
-            listing.update_subtotal(&store);
-            if store.context.memory.is_exhausted() {
-                store.evict_until_there_is_room().await;
+            listing.update_subtotal(&cache);
+            if cache.context.memory.is_exhausted() {
+                cache.evict_until_there_is_room().await;
             }
-            if !fits(&store, listing.bytes) {
+            if !fits(&cache, listing.bytes) {
                 return Err(LoadError::TooLarge);
             }
         }
@@ -147,8 +147,8 @@ impl Reader {
 
     /// A chunk takes about four times its size while it is received and decoded.
     fn decoding_bytes_max(&self) -> usize {
-        let store = self.store.upgrade();
-        store.map_or(0, |store| store.context.memory.shares().transient() / 4)
+        let cache = self.cache.upgrade();
+        cache.map_or(0, |cache| cache.context.memory.shares().transient() / 4)
     }
 
     fn chunks(&self, range: v1::RangeRequest) -> BoxStream<'static, Result<v1::RangeResponse, Status>> {
@@ -187,8 +187,8 @@ impl Reader {
         };
 
         self.keyspace.map_kvs(&mut chunk.kvs);
-        if let Some(store) = self.store.upgrade() {
-            store.context.prepare_kvs(&chunk.kvs, KEY_TIMEOUT).await;
+        if let Some(cache) = self.cache.upgrade() {
+            cache.context.prepare_kvs(&chunk.kvs, KEY_TIMEOUT).await;
         }
 
         for kvs in chunk.kvs.chunk_by(|a, b| resource_prefix(&a.key) == resource_prefix(&b.key)) {
@@ -254,9 +254,9 @@ impl Listing {
         }
     }
 
-    fn update_subtotal(&mut self, store: &StoreInner) {
+    fn update_subtotal(&mut self, cache: &CacheInner) {
         self.subtotal
-            .get_or_insert_with(|| store.context.memory.loading.subtotal())
+            .get_or_insert_with(|| cache.context.memory.loading.subtotal())
             .set(self.bytes);
     }
 

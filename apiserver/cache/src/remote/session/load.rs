@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::listing::{Listing, LoadError, Reader};
 use super::{Session, SessionEnd};
-use crate::inner::StoreInner;
+use crate::inner::CacheInner;
 use crate::policy::CachePolicy;
 use crate::pressure::first_to_unload;
 use crate::remote::position::start_of;
@@ -62,18 +62,18 @@ impl Session {
         let (resources, mut listing) = self.list_what_fits(reader, position).await?;
         let Listing { revision, history, restored_at, ended_at, .. } = listing;
 
-        let store = self.store()?;
+        let cache = self.store()?;
         let is_restored = self.position.history().is_some() && restored_at.max(ended_at) > self.revision();
         let total = listing.objects();
         for resource in resources {
             resource.replace(listing.take(&resource), revision, &[], started);
         }
 
-        for resource in store.resources().into_iter().filter(Resource::is_uncached) {
+        for resource in cache.resources().into_iter().filter(Resource::is_uncached) {
             resource.start_uncached(revision);
         }
 
-        store.context.progress.advance(revision);
+        cache.context.progress.advance(revision);
         if self.position.conflicts_with(Some(history)) || is_restored {
             self.writer.fail_pending();
             self.fences.fail_waiting();
@@ -140,7 +140,7 @@ impl Session {
         }
 
         let can_shrink = resources.iter().any(Resource::may_be_unloaded);
-        let fits = |store: &StoreInner, bytes| !can_shrink || store.context.memory.has_room_for(bytes);
+        let fits = |cache: &CacheInner, bytes| !can_shrink || cache.context.memory.has_room_for(bytes);
         let ranges = self.ranges(resources, listing.revision, Some(start_of(listing.history)));
         reader.read(ranges, resources, listing, fits).await
     }
@@ -155,7 +155,7 @@ impl Session {
     pub(super) fn reader(&self, client: &ReadClient) -> Reader {
         Reader {
             client: client.clone(),
-            store: self.store.clone(),
+            cache: self.cache.clone(),
             keyspace: self.keyspace.clone(),
             contact: self.contact.clone(),
             idle_timeout: IDLE_TIMEOUT,
@@ -164,10 +164,10 @@ impl Session {
 }
 
 /// Leaves the resources that can be large to background loads, and returns the others.
-fn postpone_large_resources(store: &StoreInner) -> Vec<Resource> {
-    store.was_short_before_reload.store(store.is_short(), Ordering::Relaxed);
-    let is_large = |resource: &Resource| resource.policy() != CachePolicy::Always || store.is_loaded_last(resource);
-    let (large, mut small): (Vec<_>, Vec<_>) = store.resources().into_iter().partition(is_large);
+fn postpone_large_resources(cache: &CacheInner) -> Vec<Resource> {
+    cache.was_short_before_reload.store(cache.is_short(), Ordering::Relaxed);
+    let is_large = |resource: &Resource| resource.policy() != CachePolicy::Always || cache.is_loaded_last(resource);
+    let (large, mut small): (Vec<_>, Vec<_>) = cache.resources().into_iter().partition(is_large);
     for resource in large.iter().filter(|resource| resource.contents().is_some()) {
         resource.load_again();
     }

@@ -44,8 +44,8 @@ impl Session {
     fn report_wrong_prefix(&self, denied: &Status) -> SessionEnd {
         let reason = format!("{}, but --etcd-prefix is {}", denied.message(), self.keyspace.prefix);
         let has_served = self.position.history().is_some();
-        if !has_served && let Some(store) = self.store.upgrade() {
-            store.wrong_prefix.send_replace(Some(reason.clone()));
+        if !has_served && let Some(cache) = self.cache.upgrade() {
+            cache.wrong_prefix.send_replace(Some(reason.clone()));
         }
         SessionEnd::WrongPrefix(reason)
     }
@@ -87,9 +87,9 @@ impl Session {
     /// Stops serving from caches that hold changes which the store has lost. The next load resumes service.
     fn leave_service(&mut self) -> Result<(), SessionEnd> {
         self.loaded = false;
-        let store = self.store()?;
-        store.context.progress.set_ready(false);
-        for resource in store.resources() {
+        let cache = self.store()?;
+        cache.context.progress.set_ready(false);
+        for resource in cache.resources() {
             resource.shared.hub.reset(self.revision(), WatchError::HistoryLost, || {});
         }
         Ok(())

@@ -105,7 +105,7 @@ async fn compacted_revisions_are_rejected() {
         fixture.write(vec![("ns0/o0".into(), Some(thing.clone()))]).await;
     }
 
-    fixture.store.memory_backend().unwrap().compact(100);
+    fixture.cache.memory_backend().unwrap().compact(100);
     let watch = |after| {
         fixture
             .resource
@@ -130,7 +130,7 @@ async fn lagging_watcher_reuses_encoded_chunks() {
     let watch = || {
         fixture
             .resource
-            .watch(WatchStart::After(fixture.store.revision()), Scope::default(), None, deadline())
+            .watch(WatchStart::After(fixture.cache.revision()), Scope::default(), None, deadline())
     };
 
     let mut first = watch().await.unwrap();

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kuorum_cache::{CommitOutcome, Object, Store, StoreError};
+use kuorum_cache::{Cache, CommitOutcome, Object, StoreError};
 use kuorum_proto::codec::TXN_OPS_MAX;
 use kuorum_proto::release::REVISION_PER_CHANGE_LEVEL;
 use tokio::sync::mpsc::UnboundedReceiver;
@@ -28,7 +28,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(1);
 
 pub struct Queue {
     queues: Arc<ChargeQueues>,
-    store: Store,
+    cache: Cache,
     name: String,
     arrivals: UnboundedReceiver<Write>,
     waiting: VecDeque<Write>,
@@ -60,14 +60,14 @@ struct LastCommit {
 impl Queue {
     pub fn new(
         queues: Arc<ChargeQueues>,
-        store: Store,
+        cache: Cache,
         name: String,
         first: Write,
         arrivals: UnboundedReceiver<Write>,
     ) -> Self {
         Queue {
             queues,
-            store,
+            cache,
             name,
             arrivals,
             waiting: VecDeque::from([first]),
@@ -89,7 +89,7 @@ impl Queue {
             // its last commit.
             tokio::select! {
                 Some(write) = self.arrivals.recv() => self.waiting.push_back(write),
-                _ = self.store.wait_for_revision(self.last_commit.revision, Instant::now() + CACHE_WAIT_MAX) => {}
+                _ = self.cache.wait_for_revision(self.last_commit.revision, Instant::now() + CACHE_WAIT_MAX) => {}
             }
             self.next_batch = NextBatch::Unpredicted;
 
@@ -135,7 +135,7 @@ impl Queue {
 
     async fn commit_batch(&mut self) {
         // Changes that share a revision can be lost to a watch, so a transaction then has only one request's object.
-        let has_own_revisions = self.store.feature_level() >= REVISION_PER_CHANGE_LEVEL;
+        let has_own_revisions = self.cache.feature_level() >= REVISION_PER_CHANGE_LEVEL;
         let writes_max = if has_own_revisions { usize::MAX } else { 1 };
 
         // A refusal may rest on the batch's charges. So the refused writes are dropped, which returns them to their
@@ -150,7 +150,7 @@ impl Queue {
 
         let started = Instant::now();
         let was_full = !self.waiting.is_empty();
-        match self.store.commit(txn, deadline).await {
+        match self.cache.commit(txn, deadline).await {
             Ok(CommitOutcome::Committed(revision)) => {
                 self.queues.record_latency(started.elapsed());
                 if has_own_revisions && !was_full {
@@ -171,7 +171,7 @@ impl Queue {
         let Some(shared) = self.read_shared() else {
             return (Batch::new(SharedObjects::default()), self.waiting.drain(..).collect());
         };
-        if self.store.revision() >= self.last_commit.revision {
+        if self.cache.revision() >= self.last_commit.revision {
             self.last_commit.unseen_keys.clear();
         }
 
@@ -199,7 +199,7 @@ impl Queue {
     }
 
     fn would_conflict(&self, write: &Write) -> bool {
-        is_outdated(&self.store, &write.compares) || write.keys().any(|key| self.last_commit.unseen_keys.contains(key))
+        is_outdated(&self.cache, &write.compares) || write.keys().any(|key| self.last_commit.unseen_keys.contains(key))
     }
 
     /// Returns the newest known state of the shared objects. If they cannot be read, the writes return to their
@@ -239,7 +239,7 @@ impl Queue {
                 .insert(key, Known { revision: current.revision(), value: current.value() });
         } else if !self.waiting.is_empty() {
             // The store names only the first failed precondition. The caches show all others at once.
-            self.store.wait_for_revision(revision, Instant::now() + CACHE_WAIT_MAX).await;
+            self.cache.wait_for_revision(revision, Instant::now() + CACHE_WAIT_MAX).await;
         }
     }
 

@@ -1,4 +1,4 @@
-//! Seats reserved for light flows while several flows use a priority level.
+//! Spare seats for light flows while several flows use a priority level.
 //!
 //! Fair queuing decides which request gets the next free seat, but seats held by a flood of slow requests rarely become
 //! free. Flows with a backlog therefore share four fifths of the level, and the rest is kept for flows with low demand.
@@ -9,27 +9,27 @@ use std::collections::hash_map::Entry;
 
 use crate::{Nanos, SECOND};
 
-/// One seat in `SHARE` is reserved.
+/// One seat in `SHARE` is spare.
 const SHARE: u32 = 5;
-/// One reserved seat in `BACKLOG_SHARE` is open to single-seat requests of any flow. Otherwise a light flow that has
+/// One spare seat in `BACKLOG_SHARE` is open to single-seat requests of any flow. Otherwise a light flow that has
 /// built up a backlog would queue with the floods and never catch up.
 const BACKLOG_SHARE: u64 = 4;
-/// Levels with fewer seats have no reserve.
+/// Levels with fewer seats have no spare seats.
 const LEVEL_SEATS_MIN: u32 = 20;
-/// The reserve is kept for this long after requests of two different flows have arrived.
+/// The spare seats are kept for this long after requests of two different flows have arrived.
 const KEPT_FOR: Nanos = 60 * SECOND;
 
 #[derive(Debug, Default)]
-pub(super) struct Reserve {
+pub(super) struct SpareSeats {
     /// The total seats of each flow's waiting and executing requests.
     demand: HashMap<u64, u64>,
     last_flow: Option<u64>,
     kept_until: Nanos,
-    /// Reserved seats that are currently occupied.
+    /// Spare seats that are currently occupied.
     pub in_use: u64,
 }
 
-impl Reserve {
+impl SpareSeats {
     pub fn arrive(&mut self, now: Nanos, flow: u64, seats: u32) {
         *self.demand.entry(flow).or_default() += u64::from(seats);
         if self.last_flow.replace(flow).is_some_and(|last| last != flow) {
@@ -46,7 +46,7 @@ impl Reserve {
         }
     }
 
-    /// Returns the number of reserved seats.
+    /// Returns the number of spare seats.
     pub fn size(&self, now: Nanos, level_seats: u32) -> u64 {
         if now < self.kept_until && level_seats >= LEVEL_SEATS_MIN {
             u64::from(level_seats / SHARE)
@@ -55,7 +55,7 @@ impl Reserve {
         }
     }
 
-    /// Returns whether a request may take `seats` from a reserve of `size`. A flow is light if all its requests would
+    /// Returns whether a request may take `seats` from `size` spare ones. A flow is light if all its requests would
     /// fit.
     pub fn admits(&self, size: u64, flow: u64, seats: u32) -> bool {
         let is_light = self.demand.get(&flow).is_none_or(|demand| *demand <= size);

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use crate::backend::{Backend, Caches, Detail, MemberState};
 use crate::error::StoreError;
 use crate::growth::Growth;
-use crate::inner::StoreInner;
+use crate::inner::CacheInner;
 use crate::invariants::Violation;
 use crate::memory::{MemoryShares, MemoryUsage};
 use crate::observer::Observer;
@@ -32,32 +32,32 @@ use crate::unloads::UnloadCount;
 
 /// A front-end's connection to the store, with its caches. Cheap to clone.
 #[derive(Clone)]
-pub struct Store {
-    pub(crate) inner: Arc<StoreInner>,
+pub struct Cache {
+    pub(crate) inner: Arc<CacheInner>,
     backend: Arc<dyn Backend>,
 }
 
-impl Store {
-    /// Creates a client of a store over gRPC. It does not connect until [`Store::start`].
+impl Cache {
+    /// Creates a client of a store over gRPC. It does not connect until [`Cache::start`].
     pub fn connect(config: Config) -> Self {
         Self::with_backend(|caches| Remote::new(config, caches))
     }
 
     /// Creates a store with any backend, which receives the caches that it must keep current.
     pub fn with_backend<B: Backend>(backend: impl FnOnce(Caches) -> B) -> Self {
-        let inner = Arc::new(StoreInner::default());
+        let inner = Arc::new(CacheInner::default());
         let backend = Arc::new(backend(Caches(Arc::downgrade(&inner))));
         inner.context.reader.get_or_init(|| backend.clone());
-        Store { inner, backend }
+        Cache { inner, backend }
     }
 
-    /// Registers a resource, or returns the existing one with this prefix. A resource registered after [`Store::start`]
+    /// Registers a resource, or returns the existing one with this prefix. A resource registered after [`Cache::start`]
     /// has no view until it is loaded; see [`Resource::wait_loaded`].
     pub fn register(&self, spec: ResourceSpec) -> Resource {
         self.register_with(spec, CachePolicy::Always)
     }
 
-    /// Like [`Store::register`], for a resource whose readers can wait for the store.
+    /// Like [`Cache::register`], for a resource whose readers can wait for the store.
     pub fn register_with(&self, spec: ResourceSpec, policy: CachePolicy) -> Resource {
         let factories = self.inner.handler_factories.lock();
         let existing = self.resource(&spec.prefix);
@@ -107,7 +107,7 @@ impl Store {
         }
     }
 
-    /// Drops a resource's cache, and ends its watches like [`Store::finish_watches`]. The prefix can then be registered
+    /// Drops a resource's cache, and ends its watches like [`Cache::finish_watches`]. The prefix can then be registered
     /// with other settings. The stored data is unchanged.
     pub fn unregister(&self, prefix: &str) {
         let _between_batches = self.inner.applying.lock();
@@ -127,7 +127,7 @@ impl Store {
     }
 
     /// Leaves the resources with these prefixes out of the initial load and of reloads. They are loaded afterwards, in this order,
-    /// while the others are served. Call before [`Store::start`]; later calls are ignored.
+    /// while the others are served. Call before [`Cache::start`]; later calls are ignored.
     pub fn defer(&self, prefixes: &'static [&'static str]) {
         let _ = self.inner.deferred.set(prefixes);
     }
@@ -142,7 +142,7 @@ impl Store {
         self.inner.next_deferred()
     }
 
-    /// Whether the data has not fit into memory. That lasts until [`Store::open_if_room`] succeeds.
+    /// Whether the data has not fit into memory. That lasts until [`Cache::open_if_room`] succeeds.
     pub fn is_closed(&self) -> bool {
         self.inner.context.unloads.is_closed()
     }
@@ -172,7 +172,7 @@ impl Store {
         self.inner.context.unloads.wait_for(condition).await;
     }
 
-    /// Runs `work`, or drops it and returns `None` once the [count](Store::unload_count) is no longer `since`. Thus it
+    /// Runs `work`, or drops it and returns `None` once the [count](Cache::unload_count) is no longer `since`. Thus it
     /// never sees an index that an unload has emptied.
     pub async fn until_unload<T>(&self, since: UnloadCount, work: impl Future<Output = T>) -> Option<T> {
         self.inner.context.unloads.until_next(since, work).await
@@ -189,7 +189,7 @@ impl Store {
         self.backend.stop();
     }
 
-    /// Returns whether the initial load is complete. Stays true while the store is unreachable (see [`Store::fence`]),
+    /// Returns whether the initial load is complete. Stays true while the store is unreachable (see [`Cache::fence`]),
     /// and becomes false if the store has lost changes that the caches hold.
     pub fn ready(&self) -> bool {
         self.inner.context.progress.ready()
@@ -222,7 +222,7 @@ impl Store {
         self.backend.members(Detail::Status).await
     }
 
-    /// Like [`Store::members`], with the reports that the front-ends of this cluster have left with them.
+    /// Like [`Cache::members`], with the reports that the front-ends of this cluster have left with them.
     pub async fn members_with_reports(&self) -> Vec<MemberState> {
         self.backend.members(Detail::WithReports).await
     }
@@ -247,7 +247,7 @@ impl Store {
         self.backend.usage().await
     }
 
-    /// Waits until [`Store::ready`].
+    /// Waits until [`Cache::ready`].
     pub async fn wait_ready(&self) {
         let mut ready = self.inner.context.progress.ready.subscribe();
         // The sender lives as long as `self`.
@@ -264,7 +264,7 @@ impl Store {
         self.inner.context.progress.compacted()
     }
 
-    /// Waits until [`Store::revision`] is at least `revision`; false when the deadline came first.
+    /// Waits until [`Cache::revision`] is at least `revision`; false when the deadline came first.
     pub async fn wait_for_revision(&self, revision: u64, deadline: Instant) -> bool {
         let mut current = self.inner.context.progress.revision.subscribe();
         let reached = tokio::time::timeout_at(deadline, current.wait_for(|current| *current >= revision)).await;
@@ -324,7 +324,7 @@ impl Store {
         (&*self.backend as &dyn Any).downcast_ref()
     }
 
-    /// Sets the transformer. Call before [`Store::start`]; later calls are ignored.
+    /// Sets the transformer. Call before [`Cache::start`]; later calls are ignored.
     pub fn set_transformer(&self, transformer: Arc<dyn ValueTransformer>) {
         let _ = self.inner.context.transformer.set(transformer);
     }
@@ -375,7 +375,7 @@ impl Store {
         self.inner.compact_all().await;
     }
 
-    /// Like [`Store::compact_all`], for the resources that have had many deletions or updates.
+    /// Like [`Cache::compact_all`], for the resources that have had many deletions or updates.
     pub async fn compact_what_is_due(&self) {
         self.inner.compact_what_is_due().await;
     }
@@ -397,7 +397,7 @@ impl Store {
         self.inner.context.memory.is_overfull()
     }
 
-    /// Whether the front-end will close unless its heap shrinks, as of the last [`Store::close_if_exhausted`].
+    /// Whether the front-end will close unless its heap shrinks, as of the last [`Cache::close_if_exhausted`].
     pub fn is_about_to_close(&self) -> bool {
         self.inner.is_about_to_close.load(Ordering::Relaxed)
     }
@@ -417,7 +417,7 @@ impl Store {
         self.inner.open_if_room(since);
     }
 
-    /// Whether [`Store::check_growth`] can fail.
+    /// Whether [`Cache::check_growth`] can fail.
     pub fn is_short(&self) -> bool {
         self.inner.is_short()
     }
@@ -494,7 +494,7 @@ struct RequestTimer {
 }
 
 impl RequestTimer {
-    fn start(txn: &Txn, store: &StoreInner) -> Self {
+    fn start(txn: &Txn, cache: &CacheInner) -> Self {
         let creates = txn
             .compares
             .first()
@@ -506,7 +506,7 @@ impl RequestTimer {
         };
 
         RequestTimer {
-            resource: object_key(txn).and_then(|key| store.resource_for_key(key)),
+            resource: object_key(txn).and_then(|key| cache.resource_for_key(key)),
             operation,
             since: std::time::Instant::now(),
         }

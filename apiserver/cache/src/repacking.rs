@@ -22,14 +22,14 @@ const HOLDERS_PAUSE: Duration = Duration::from_millis(100);
 
 impl Resource {
     /// A pass stays due until it has ended.
-    pub(crate) fn is_compaction_due(&self, is_urgent: bool) -> bool {
+    pub(crate) fn is_repacking_due(&self, is_urgent: bool) -> bool {
         let part = if is_urgent { URGENT_FREED_PART } else { FREED_PART };
         self.shared.freed_bytes.load(Ordering::Relaxed) > self.cached_bytes() / part
     }
 
-    pub(crate) async fn compact(&self) {
+    pub(crate) async fn repack(&self) {
         let freed_bytes = self.shared.freed_bytes.load(Ordering::Relaxed);
-        tracing::debug!(prefix = self.spec().prefix, freed_bytes, "compacting a resource");
+        tracing::debug!(prefix = self.spec().prefix, freed_bytes, "repacking a resource");
         // The ring's events would keep a few old objects alive in each page.
         self.shared.hub.clear_ring();
 
@@ -61,9 +61,9 @@ impl Resource {
     fn has_other_holders(&self) -> bool {
         let is_loading = self
             .shared
-            .store
+            .context
             .upgrade()
-            .is_some_and(|store| store.memory.loading.bytes() > 0);
+            .is_some_and(|context| context.memory.loading.bytes() > 0);
         is_loading || self.shared.pins.has_readers()
     }
 
