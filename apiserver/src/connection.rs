@@ -32,6 +32,10 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use kuorum_apiserver_access::auth::ClientConnection;
 use kuorum_apiserver_http::body::{Body, Payload};
+use kuorum_apiserver_http::request::info::RequestInfo;
+use kuorum_apiserver_overload::clients::{CONNECTION_BYTES, ClientMemory};
+use kuorum_apiserver_overload::owner::Owner;
+use kuorum_apiserver_overload::priority::Priority;
 use kuorum_apiserver_state::app::App;
 use kuorum_diagnostics::Accounts;
 use kuorum_platform::silence::{NO_PING_TIMEOUT, SilenceTimeout};
@@ -122,6 +126,7 @@ pub async fn serve(
     client.watches = Some(drain.watches.clone());
 
     let client = Arc::new(client);
+    let memory = app.overload.clients.clone();
     let serving = outgoing::closable(async {
         if http2 {
             let cpu = app.overload.cpu.clone();
@@ -135,7 +140,7 @@ pub async fn serve(
 
     tokio::select! {
         biased;
-        () = displaced_unless_authenticated(slot, &client) => {}
+        () = displaced(slot, &client, &memory) => {}
         result = serving => if let Some(Err(error)) = result {
             tracing::debug!(%address, %error, "connection ended");
         },
@@ -194,14 +199,19 @@ impl<'a> Opening<'a> {
     }
 }
 
-/// Resolves when the connection is displaced from its slot. Never resolves once a request has authenticated.
-async fn displaced_unless_authenticated(mut slot: Slot<'_>, client: &ClientConnection) {
-    tokio::select! {
+/// Resolves when the connection must make room: for another one until a request has authenticated, and after that if
+/// its user holds too much memory.
+async fn displaced(mut slot: Slot<'_>, client: &ClientConnection, memory: &ClientMemory) {
+    let user = tokio::select! {
         biased;
-        () = client.authenticated.notified() => drop(slot),
+        user = client.user.wait() => user,
         () = slot.displaced() => return,
-    }
-    std::future::pending().await
+    };
+    drop(slot);
+
+    let priority = Priority::of(user, &RequestInfo::default(), None);
+    let charge = memory.charge(Owner::User(user.clone()), priority, CONNECTION_BYTES);
+    charge.disconnected().await;
 }
 
 async fn accept_tls(

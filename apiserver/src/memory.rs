@@ -2,17 +2,16 @@
 //! killer sends SIGKILL, so the front-end must stay below that limit by itself.
 
 mod limit;
-mod pressure;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use kuorum_apiserver_options::Config;
 use kuorum_apiserver_state::app::App;
-use kuorum_cache::MemoryShares;
+use kuorum_cache::{Governor, MemoryShares};
+use tokio::time::Instant;
 
 use limit::Limit;
-pub use pressure::{relieve_pressure, restore_evicted};
 
 const MIB: u64 = 1 << 20;
 /// The memory of a front-end without objects (`docs/hardware.md`).
@@ -41,10 +40,21 @@ fn apply_limit(app: &App) {
     kuorum_cache::limit_encodings(shares.transient());
 }
 
-pub async fn follow_limit(app: Arc<App>) {
+/// Keeps the front-end within its limit.
+pub async fn govern(app: Arc<App>) {
+    let mut governor = Governor::new(&app.cache, app.clone());
+    let mut checked_at = Instant::now();
     loop {
-        tokio::time::sleep(CHECK_INTERVAL).await;
-        apply_limit(&app);
+        if checked_at.elapsed() >= CHECK_INTERVAL {
+            apply_limit(&app);
+            checked_at = Instant::now();
+        }
+
+        let pause = governor.step();
+        if let Some(purge_above) = app.config.observability.process.purge_above {
+            purge_above(app.cache.memory_shares().heap_for_eviction());
+        }
+        governor.work(pause).await;
     }
 }
 

@@ -21,7 +21,6 @@ use kuorum_apiserver_state::app::diagnostics::FrontEndIdentity;
 use kuorum_apiserver_state::app::release::{self, ReleaseError};
 use kuorum_apiserver_state::app::{App, AppError, epoch_key, health};
 use kuorum_apiserver_state::audit_setup::AuditError;
-use kuorum_apiserver_state::opening::open_when_whole;
 use kuorum_apiserver_state::{audit_setup, encryption};
 use kuorum_apiserver_telemetry::monitoring;
 use kuorum_cache::{Cache, PlainText};
@@ -152,10 +151,7 @@ async fn start_and_serve(
     app.cache.start();
 
     let background = Background::new(app.clone());
-    background.spawn_blocking("memory-limit", &app, memory::follow_limit);
-    background.spawn_blocking("memory-pressure", &app, memory::relieve_pressure);
-    background.spawn_supervised("cache-return", &app, memory::restore_evicted);
-    background.spawn_supervised("opening", &app, open_when_whole);
+    background.spawn_blocking("memory", &app, memory::govern);
     background.spawn_supervised("diagnosis", &app, diagnosis::run);
     reload::watch_files(&background, certificates);
     kuorum_apiserver_controllers::start(&background, address.port(), selection, authentication.legacy_uses);

@@ -121,7 +121,7 @@ impl<'a> Write<'a> {
         let mut observed = match self.intent {
             WriteIntent::Create => Observed::for_create(&objects),
             WriteIntent::Update | WriteIntent::CreateOrUpdate => {
-                Observed::cached(&objects, objects.namespace(), self.request.info.name())
+                Observed::cached(&objects, objects.namespace(), self.request.info.name()).await?
             }
         };
         if self.options.dry_run {
@@ -140,7 +140,7 @@ impl<'a> Write<'a> {
         let old = self.read_current(objects, &observed).await?;
         let build_draft = || {
             let mut draft = Draft::new(self, objects, decode(old.as_ref())?, old.as_ref());
-            draft.apply_defaults();
+            draft.apply_defaults()?;
             draft.update_managed_fields();
             Ok(draft)
         };

@@ -171,7 +171,7 @@ groups:
     labels: {severity: critical}
     annotations:
       summary: The resources that must be cached are outgrowing a front-end's memory.
-      description: Front-end {{ $labels.instance }} will soon refuse growth in the largest namespace. Add memory, or see `kuorum ctl usage`.
+      description: Front-end {{ $labels.instance }} will soon refuse the namespaces that grow. Add memory, or see `kuorum ctl usage`.
   - alert: KuorumFeatureGateNotBuilt
     expr: kuorum_feature_gate_not_built == 1
     labels: {severity: warning}

@@ -32,7 +32,7 @@ use kuorum_diagnostics::LastReceiver;
 use kuorum_platform::clock::unix_now;
 use kuorum_schema::request::Cause;
 use rustls_pki_types::CertificateDer;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, SetOnce};
 
 use crate::tls::ClientCa;
 use auth_metrics::{Attempt, AuthenticationMetrics};
@@ -49,8 +49,8 @@ pub use kuorum_schema::request::user::{AUTHENTICATED, MASTERS, UNAUTHENTICATED, 
 pub struct ClientConnection {
     pub address: SocketAddr,
     credentials: ConnectionCredentials,
-    /// Notified on each successfully authenticated request.
-    pub authenticated: Notify,
+    /// The user of the first request that was not anonymous.
+    pub user: SetOnce<Arc<User>>,
     /// Notified on each request that is anonymous or gets a 401.
     pub unauthenticated: Notify,
     /// `None` for an in-process client, whose watches last until the end of the drain.
@@ -117,7 +117,7 @@ impl ClientConnection {
         ClientConnection {
             address,
             credentials,
-            authenticated: Notify::new(),
+            user: SetOnce::new(),
             unauthenticated: Notify::new(),
             watches: None,
             last_receiver: LastReceiver::default(),
@@ -243,7 +243,11 @@ impl Authenticator {
         self.metrics.record_attempt(attempt, started.elapsed());
 
         match &identity {
-            Ok(Some(identity)) if !identity.user.is_anonymous() => connection.authenticated.notify_one(),
+            Ok(Some(identity)) if !identity.user.is_anonymous() => {
+                if !connection.user.initialized() {
+                    let _ = connection.user.set(identity.user.clone());
+                }
+            }
             // A credential that cannot be checked right now may still be valid.
             Err(error) if error.undecided().is_some() => {}
             _ => connection.unauthenticated.notify_one(),

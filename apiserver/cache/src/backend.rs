@@ -12,8 +12,8 @@ use tokio::time::Instant;
 pub use crate::context::{PastEvents, PastKeys, PastRead, PastReader, RANGE_BYTES_MAX};
 use crate::error::StoreError;
 use crate::inner::CacheInner;
+use crate::memory::reserve::Room;
 use crate::policy::{CachePolicy, Evictable};
-use crate::reserve::Room;
 use crate::resource::Resource;
 use crate::txn::{CommitOutcome, Txn};
 
@@ -90,7 +90,7 @@ impl Caches {
 
     /// Announces what is left of the store's quota.
     pub fn set_quota(&self, room: Room) -> Result<(), StoreError> {
-        self.upgrade().map(|cache| *cache.context.quota.write() = room)
+        self.upgrade().map(|cache| cache.context.set_quota(room))
     }
 
     /// Announces that the revisions before `revision` can no longer be read.

@@ -1,9 +1,8 @@
-//! The store as the API server sees it: fences, transactions, and the resources that are held in memory.
+//! The cache as the API server sees it: fences, transactions, and the resources that are held in memory.
 
 use std::any::Any;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use kuorum_proto::v1;
@@ -14,16 +13,15 @@ use tokio::time::Instant;
 
 use crate::backend::{Backend, Caches, Detail, MemberState};
 use crate::error::StoreError;
-use crate::growth::Growth;
 use crate::inner::CacheInner;
 use crate::invariants::Violation;
+use crate::memory::level::Level;
 use crate::memory::{MemoryShares, MemoryUsage};
 use crate::observer::Observer;
 use crate::pinned::{Pinned, PinnedStats};
 use crate::policy::CachePolicy;
 use crate::remote::Remote;
 use crate::remote::connect::Config;
-use crate::reserve::Refusal;
 use crate::resource::{Resource, ResourceSpec};
 use crate::resource_metrics::Operation;
 use crate::transform::ValueTransformer;
@@ -43,7 +41,7 @@ impl Cache {
         Self::with_backend(|caches| Remote::new(config, caches))
     }
 
-    /// Creates a store with any backend, which receives the caches that it must keep current.
+    /// Creates a cache with any backend, which receives the caches that it must keep current.
     pub fn with_backend<B: Backend>(backend: impl FnOnce(Caches) -> B) -> Self {
         let inner = Arc::new(CacheInner::default());
         let backend = Arc::new(backend(Caches(Arc::downgrade(&inner))));
@@ -142,7 +140,7 @@ impl Cache {
         self.inner.next_deferred()
     }
 
-    /// Whether the data has not fit into memory. That lasts until [`Cache::open_if_room`] succeeds.
+    /// Whether the data has not fit into memory. That lasts until the [`Governor`](crate::Governor) opens the front-end.
     pub fn is_closed(&self) -> bool {
         self.inner.context.unloads.is_closed()
     }
@@ -345,95 +343,30 @@ impl Cache {
         let _ = self.inner.context.memory.meter.set(Box::new(meter));
     }
 
-    /// Returns the size of the heap. Writes are admitted by that size until the next call.
-    pub fn measure_heap(&self) -> usize {
-        self.inner.measure_heap()
-    }
-
-    /// Evicts the largest resources while the heap is larger than [`MemoryShares::heap_for_eviction`].
-    pub async fn evict_until_there_is_room(&self) {
-        self.inner.evict_until_there_is_room().await;
-    }
-
-    /// Frees the indexes of past events if memory is short. Late watchers read them from the store again.
-    pub fn release_event_indexes(&self) {
-        if self.inner.context.memory.room().is_short() {
-            let resources = self.inner.resources();
-            resources
-                .iter()
-                .for_each(|resource| resource.shared.hub.release_compacted(u64::MAX));
+    pub fn memory_level(&self) -> Level {
+        // A load closes the front-end by itself, and nobody may wait for the governor's next step to learn of that.
+        if self.is_closed() {
+            Level::Closed
+        } else {
+            self.inner.context.memory.published.read().level
         }
     }
 
     /// Evicts every resource that has objects and whose policy allows it.
     pub async fn evict_all(&self) {
-        self.inner.evict_all().await;
-    }
-
-    /// Moves the objects of all large resources to new allocations, which drops their cached encodings.
-    pub async fn compact_all(&self) {
-        self.inner.compact_all().await;
-    }
-
-    /// Like [`Cache::compact_all`], for the resources that have had many deletions or updates.
-    pub async fn compact_what_is_due(&self) {
-        self.inner.compact_what_is_due().await;
-    }
-
-    /// Closes the front-end if its data keeps the heap above [`MemoryShares::heap_max`]. Call it after each measurement,
-    /// with the memory that requests have reserved.
-    pub fn close_if_exhausted(&self, request_bytes: usize) {
-        self.inner.close_if_exhausted(request_bytes);
-    }
-
-    /// Whether the heap is above [`MemoryShares::heap_for_eviction`].
-    pub fn is_tight(&self) -> bool {
-        let memory = &self.inner.context.memory;
-        memory.heap() > memory.shares().heap_for_eviction()
-    }
-
-    /// Whether the heap is so large that neither objects nor watches should be added.
-    pub fn is_overfull(&self) -> bool {
-        self.inner.context.memory.is_overfull()
-    }
-
-    /// Whether the front-end will close unless its heap shrinks, as of the last [`Cache::close_if_exhausted`].
-    pub fn is_about_to_close(&self) -> bool {
-        self.inner.is_about_to_close.load(Ordering::Relaxed)
-    }
-
-    /// Closes the front-end at once if the heap is above [`MemoryShares::heap_max`]. It is for a task that builds
-    /// something large from the objects, between its steps. What it builds can be most of the heap, so the front-end
-    /// closes however small the objects themselves are.
-    pub fn close_unless_room(&self) {
-        let memory = &self.inner.context.memory;
-        if memory.heap() > memory.shares().heap_max() && memory.is_exhausted() {
-            self.inner.unload_largest();
+        for resource in self.inner.resources() {
+            if resource.cached_bytes() > 0 {
+                resource.evict().await;
+            }
         }
     }
 
-    /// Opens a closed front-end if it has all resources, its count is still `since`, and the heap has a margin.
-    pub fn open_if_room(&self, since: UnloadCount) {
-        self.inner.open_if_room(since);
-    }
-
-    /// Whether [`Cache::check_growth`] can fail.
-    pub fn is_short(&self) -> bool {
-        self.inner.is_short()
-    }
-
-    /// Checks that memory and the store's quota have room for a write to `resource`.
-    ///
-    /// # Errors
-    /// [`StoreError::Refused`] if what is left is for others, [`StoreError::NoMemory`] if nothing is left, and
-    /// [`StoreError::HeapFull`] if the shortage will pass.
-    pub fn check_growth(&self, resource: &Resource, growth: Growth<'_>) -> Result<(), StoreError> {
-        self.inner.check_growth(resource, growth)
-    }
-
-    /// Returns the largest namespaces and cluster-scoped resources that may not grow.
-    pub fn refusals(&self) -> Vec<Refusal> {
-        self.inner.refusals()
+    /// Closes the front-end at once if the heap is above [`MemoryShares::heap_max`]. It is for a task that builds
+    /// something large from the objects, between its steps.
+    pub fn close_unless_room(&self) {
+        if self.memory_usage().heap > self.memory_shares().heap_for_eviction() {
+            self.inner.close_unless_room();
+        }
     }
 
     /// Reads evicted bodies back, as far as there is room for them.

@@ -1,4 +1,4 @@
-//! The state that all resources of a store share: revisions, the memory budget, encryption, and past revisions.
+//! The state that all resources of a cache share: revisions, the memory budget, encryption, and past revisions.
 
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};
@@ -13,10 +13,9 @@ use tokio::time::{Duration, Instant};
 use crate::error::StoreError;
 use crate::key::resource_prefix;
 use crate::memory::MemoryBudget;
+use crate::memory::reserve::{Room, TURNS};
 use crate::negotiation::Negotiation;
-use crate::occupancy::Occupancy;
 use crate::pinned::Budget;
-use crate::reserve::Room;
 use crate::snapshot::SnapshotError;
 use crate::transform::{ENCRYPTED_PREFIX, ValueTransformer};
 use crate::txn::{CommitOutcome, Expect, Txn};
@@ -31,9 +30,7 @@ pub(crate) const BODY_READS_MAX: usize = 32;
 pub(crate) struct Context {
     pub progress: Progress,
     pub memory: MemoryBudget,
-    /// What is left of the store's quota, as its member has last reported.
-    pub quota: RwLock<Room>,
-    pub occupancy: Occupancy,
+    pub turns: Turns,
     pub pins: Budget,
     pub unloads: Unloads,
     pub reads: ReadLimits,
@@ -42,6 +39,15 @@ pub(crate) struct Context {
     pub transformer: OnceLock<Arc<dyn ValueTransformer>>,
     /// The backend. It is set once the store is constructed, because the backend refers to the store.
     pub reader: OnceLock<Arc<dyn PastReader>>,
+}
+
+/// See [`Room::turns_for`].
+pub(crate) struct Turns(pub Arc<Semaphore>);
+
+impl Default for Turns {
+    fn default() -> Self {
+        Turns(Semaphore::new(TURNS as usize).into())
+    }
 }
 
 /// Bounds the concurrent reads of old revisions. Each read is one batch, so their readers take turns.
@@ -102,6 +108,11 @@ pub struct PastEvents {
 }
 
 impl Context {
+    /// Notes what is left of the store's quota, as a member reports it.
+    pub fn set_quota(&self, room: Room) {
+        self.memory.ledgers.lock().quota.set_room(room);
+    }
+
     fn reader(&self) -> Result<&Arc<dyn PastReader>, StoreError> {
         self.reader.get().ok_or(StoreError::Deadline)
     }

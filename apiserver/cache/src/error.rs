@@ -2,7 +2,7 @@
 
 use kuorum_schema::request::{Cause, Dependency, Limit, Undecided};
 
-use crate::reserve::Refusal;
+use crate::memory::reserve::Refusal;
 
 /// A resource does not have its objects in memory. That passes, so a request gets 429, and a controller retries.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -40,7 +40,7 @@ pub enum StoreError {
     /// There is no room for more objects with this prefix, and nothing left to evict. Deletes still work. 507.
     #[error("this front-end has no memory for more data in {0}: delete objects, or raise its memory limit")]
     NoMemory(String),
-    /// The last of the memory or of the quota is kept for those that take less. Deletes still work. 507.
+    /// The last of the memory or of the quota is kept for those that have grown less. Deletes still work. 507.
     #[error("{0}")]
     Refused(Refusal),
     #[error(transparent)]

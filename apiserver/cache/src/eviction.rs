@@ -7,6 +7,8 @@ use std::sync::atomic::Ordering;
 use tokio::time::Instant;
 
 use crate::context::RANGE_BYTES_MAX;
+use crate::memory::MemoryBudget;
+use crate::memory::level::Level;
 use crate::namespaces::Namespaces;
 use crate::object::Object;
 use crate::observer::Change;
@@ -26,15 +28,14 @@ impl Resource {
         self.policy().evictable().is_some() && !self.is_uncached() && !self.drops_bodies()
     }
 
-    /// Whether memory is short and this resource can be evicted. An eviction waits for the lists that are sending the
+    /// Whether memory is tight and this resource can be evicted. An eviction waits for the lists that are sending the
     /// bodies, so new lists must not [pin](Resource::pin) them.
     pub fn awaits_eviction(&self) -> bool {
-        self.is_evictable()
-            && self
-                .shared
-                .context
-                .upgrade()
-                .is_some_and(|context| context.memory.room().is_short())
+        let is_due = |memory: &MemoryBudget| {
+            let level = memory.published.read().level;
+            level > Level::Free && memory.is_significant(self.cached_bytes())
+        };
+        self.is_evictable() && self.shared.context.upgrade().is_some_and(|context| is_due(&context.memory))
     }
 
     pub(crate) fn evicted_bytes(&self) -> usize {

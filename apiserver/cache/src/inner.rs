@@ -1,13 +1,12 @@
-//! The registered resources: the part of a store that its backend updates.
+//! The registered resources: the part of a cache that its backend updates.
 
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 
 use kuorum_proto::v1;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, watch};
-use tokio::time::Instant;
 
 use crate::context::Context;
 use crate::error::StoreError;
@@ -27,11 +26,6 @@ pub(crate) struct CacheInner {
     pub handler_factories: Mutex<Vec<HandlerFactory>>,
     /// Signaled when a resource needs to be loaded separately.
     pub registered: Arc<Notify>,
-    pub reserve_mark: Mutex<ReserveMark>,
-    pub was_short_before_reload: AtomicBool,
-    /// Whether `excess` has begun. Each request reads this, so it takes no lock.
-    pub is_about_to_close: AtomicBool,
-    pub excess: Mutex<Excess>,
     pub own_writes: OwnWrites,
     /// See [`crate::Cache::defer`].
     pub deferred: OnceLock<&'static [&'static str]>,
@@ -39,21 +33,6 @@ pub(crate) struct CacheInner {
     pub aged_revision: AtomicU64,
     /// See [`crate::Cache::wrong_prefix`].
     pub wrong_prefix: watch::Sender<Option<String>>,
-}
-
-/// How much of the memory's reserve was free at the last measurement, and the estimate of the objects then.
-#[derive(Clone, Copy, Default)]
-pub(crate) struct ReserveMark {
-    pub free: usize,
-    pub object_bytes: usize,
-}
-
-/// What tells whether a heap that is too large is so because of its data.
-#[derive(Default)]
-pub(crate) struct Excess {
-    pub since: Option<Instant>,
-    /// The lowest estimate of the data since memory was last not full.
-    pub least_data_bytes: Option<usize>,
 }
 
 type HandlerFactory = Box<dyn Fn(&Resource) -> Option<Arc<dyn Observer>> + Send + Sync>;

@@ -2,6 +2,7 @@
 
 mod budget;
 mod delta;
+mod estimate;
 mod evicted;
 mod json;
 mod label_summary;
@@ -28,6 +29,7 @@ use kuorum_schema::{Schema, Value, bug, selector};
 
 use crate::transform::KeyTag;
 use crate::value::{self, ValueError};
+pub(crate) use estimate::cached_bytes;
 use json::JsonLine;
 pub use label_summary::LabelSummary;
 pub use message::Message;
@@ -346,14 +348,9 @@ pub fn limit_encodings(bytes: usize) {
     variant::BUDGET.cap(bytes / 2);
 }
 
-/// Stops the caching of further messages and variants in this process. Returns whether that is a change.
-pub fn suspend_encodings() -> bool {
-    !budget::IS_SUSPENDED.swap(true, Ordering::Relaxed)
-}
-
-/// Undoes [`suspend_encodings`]. Returns whether that is a change.
-pub fn resume_encodings() -> bool {
-    budget::IS_SUSPENDED.swap(false, Ordering::Relaxed)
+/// Stops or resumes the caching of further messages and variants in this process.
+pub(crate) fn suspend_encodings(is_suspended: bool) {
+    budget::IS_SUSPENDED.store(is_suspended, Ordering::Relaxed);
 }
 
 /// Joins the parts of a stored value around a resourceVersion. Also returns the length without the newline.

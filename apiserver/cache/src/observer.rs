@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use parking_lot::RwLock;
 
-use crate::memory::{MemoryBudget, TooLarge, cached_bytes};
-use crate::object::Object;
+use crate::memory::{MemoryBudget, TooLarge};
+use crate::object::{Object, cached_bytes};
 pub(crate) use backlog::Backlog;
 
 /// The size of the objects in one step of [`replace_in_steps`], under a small memory limit.

@@ -11,23 +11,14 @@ use std::time::Duration;
 use crate::object::Object;
 use crate::resource::Resource;
 
-/// A pass is due once one part in this many of a resource has been freed. That bounds the copies for each write.
-const FREED_PART: usize = 8;
-/// The same while the front-end is about to close. Requests pause then, so little is written.
-const URGENT_FREED_PART: usize = 64;
 const STEP_OBJECTS: usize = 256;
 /// The pages that a step frees count against the memory limit until the allocator has returned them.
 const STEP_PAUSE: Duration = Duration::from_millis(2);
 const HOLDERS_PAUSE: Duration = Duration::from_millis(100);
 
 impl Resource {
-    /// A pass stays due until it has ended.
-    pub(crate) fn is_repacking_due(&self, is_urgent: bool) -> bool {
-        let part = if is_urgent { URGENT_FREED_PART } else { FREED_PART };
-        self.shared.freed_bytes.load(Ordering::Relaxed) > self.cached_bytes() / part
-    }
-
-    pub(crate) async fn repack(&self) {
+    /// The resource stays due for a repacking until this has ended.
+    pub async fn repack(&self) {
         let freed_bytes = self.shared.freed_bytes.load(Ordering::Relaxed);
         tracing::debug!(prefix = self.spec().prefix, freed_bytes, "repacking a resource");
         // The ring's events would keep a few old objects alive in each page.

@@ -1,5 +1,6 @@
 //! One resource: every current object of a key prefix, in memory. Readers never wait for the applier.
 
+mod accounts;
 mod contents;
 mod decode;
 mod publish;
@@ -129,8 +130,8 @@ impl Resource {
         self.shared.subtotal.bytes()
     }
 
-    /// Declares that the objects take so many times their size, with what is built from them. It decides who takes the
-    /// most. Call it before the first load.
+    /// Declares that the objects take so many times their size, with what is built from them. Their namespaces are
+    /// charged that. Call it before the first load.
     pub fn set_weight(&self, weight: usize) {
         self.shared.weight.store(weight, Ordering::Relaxed);
     }

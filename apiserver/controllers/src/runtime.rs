@@ -22,7 +22,7 @@ use futures_util::{FutureExt, StreamExt};
 use kuorum_apiserver_overload::cpu_isolation::checkpoint;
 use kuorum_apiserver_state::app::App;
 use kuorum_apiserver_state::tasks::panic_message;
-use kuorum_cache::Cache;
+use kuorum_cache::{Cache, Level};
 use kuorum_schema::bug;
 
 use crate::error::ControllerError;
@@ -118,7 +118,7 @@ impl Runner {
     async fn dispatch(&self, cache: &Cache) {
         let mut attempts = FuturesUnordered::new();
         loop {
-            let has_room = attempts.len() < ATTEMPTS_WHEN_TIGHT || !cache.is_tight();
+            let has_room = attempts.len() < ATTEMPTS_WHEN_TIGHT || cache.memory_level() == Level::Free;
             tokio::select! {
                 biased;
                 key = self.queue.next(), if has_room => attempts.push(self.attempt(key)),

@@ -12,6 +12,7 @@ use base64::engine::general_purpose::STANDARD;
 use kuorum_schema::Value;
 use kuorum_schema::api::meta_v1::PartialObjectMetadata;
 use kuorum_schema::changes::Change;
+use kuorum_schema::custom::apply_defaults_within;
 use kuorum_schema::features::Features;
 use kuorum_schema::value::name::{API_VERSION, KIND, METADATA, SPEC, STATUS};
 use kuorum_schema::value::{Key, Name};
@@ -142,8 +143,14 @@ impl Kind {
 
     /// Applies defaults, idempotently, to an object that is about to be written.
     pub fn default(&self, object: &mut Value) {
-        if self.custom.is_some() {
-            kuorum_schema::custom::apply_defaults(object, &self.schema);
+        let _always_fits = self.default_within(object, usize::MAX);
+    }
+
+    /// Like [`Kind::default`], but gives up and returns false once a CRD's defaults have added `bytes_max` of JSON.
+    #[must_use]
+    pub fn default_within(&self, object: &mut Value, mut bytes_max: usize) -> bool {
+        if self.custom.is_some() && apply_defaults_within(object, &self.schema, &mut bytes_max).is_none() {
+            return false;
         }
         if self.descriptor.declarative {
             declarative::apply_defaults(&self.schema, object);
@@ -156,6 +163,7 @@ impl Kind {
         {
             pod_template::volumes::default_images(spec);
         }
+        true
     }
 
     /// The fields that lead to the pod template, if there is one. A Pod has the fields of a template at its root.

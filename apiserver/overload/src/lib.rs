@@ -4,13 +4,14 @@
 //!
 //! 1. [`cpu`]: a turn to start, while the CPU is short. Its share depends on its [`priority`].
 //! 2. [`fairness`]: its seats. With API Priority and Fairness off, `in_flight` admits or rejects it at once.
-//! 3. [`bodies`]: memory, for a large body or for objects that it reads from the store.
+//! 3. [`bodies`]: memory, for its body, for the object that it changes, or for those that it reads from the store.
 //! 4. [`transfer`]: a turn to send a large response.
 //!
 //! All but the seats use a [`fair_queue`], which counts by [`owner`]. Once a request runs, [`cpu_isolation`] keeps its
 //! long polls from delaying others.
 
 pub mod bodies;
+pub mod clients;
 pub mod cpu;
 pub mod cpu_isolation;
 pub mod fair_queue;
@@ -36,6 +37,7 @@ use kuorum_schema::request::{Limit, User};
 use tokio::time::Instant;
 
 use bodies::BodyMemory;
+use clients::ClientMemory;
 use cpu::CpuQueues;
 use fair_queue::FairQueue;
 use fairness::{Classification, Fairness};
@@ -54,6 +56,7 @@ pub struct Overload {
     seats: Seats,
     pub cpu: Arc<CpuQueues>,
     pub bodies: BodyMemory,
+    pub clients: ClientMemory,
     pub large_responses: FairQueue,
     pub throttled: Throttled,
 }
@@ -109,6 +112,7 @@ impl Overload {
             seats,
             cpu: Arc::new(CpuQueues::new(cores)),
             bodies: BodyMemory::default(),
+            clients: ClientMemory::default(),
             large_responses: transfer::large_responses(cores),
             throttled: Throttled::default(),
         }
@@ -173,6 +177,7 @@ impl Overload {
         self.executing().record_peaks("apiserver_current_inflight_requests");
         self.cpu.record_metrics();
         self.bodies.record_metrics();
+        metrics::gauge!("kuorum_client_bytes").set(self.clients.held() as f64);
         metrics::gauge!("kuorum_large_responses", "state" => "sending").set(self.large_responses.held() as f64);
         metrics::gauge!("kuorum_large_responses", "state" => "waiting").set(self.large_responses.waiting() as f64);
     }

@@ -54,12 +54,19 @@ pub fn compile(group: &str, version: &str, kind: &str, open_api_v3_schema: &Valu
 
 /// Fills in the defaults of a custom resource of type `schema`. Idempotent.
 pub fn apply_defaults(value: &mut Value, schema: &Schema) {
+    apply_defaults_within(value, schema, &mut { usize::MAX });
+}
+
+/// Like [`apply_defaults`], but takes the JSON that it adds from `bytes_left`, and returns `None` once that is used up.
+/// The defaults of a list's items can make a small object arbitrarily large.
+pub fn apply_defaults_within(value: &mut Value, schema: &Schema, bytes_left: &mut usize) -> Option<()> {
     match (value, &schema.node) {
         (Value::Object(members), Node::Object(object)) if object.custom => {
             for field in object.fields.iter() {
                 let Some(default) = &field.default else { continue };
                 let unset = members.get(&field.key).is_none_or(|value| value.is_null() && !field.keeps_null);
                 if unset {
+                    *bytes_left = bytes_left.checked_sub(least_member_len(&field.key, default))?;
                     members.insert(&field.key, default.clone());
                 }
             }
@@ -69,29 +76,26 @@ pub fn apply_defaults(value: &mut Value, schema: &Schema) {
                 if let Some(field) = object.field(name)
                     && !value.is_stored()
                 {
-                    apply_defaults(value, field.schema());
+                    apply_defaults_within(value, field.schema(), bytes_left)?;
                 }
             }
 
             if let (Some(schema), Some(metadata)) = (&object.metadata_defaults, members.get_mut("metadata")) {
                 let mut defaulted = metadata.clone();
-                apply_defaults(&mut defaulted, schema);
+                apply_defaults_within(&mut defaulted, schema, bytes_left)?;
                 if let Some(defaulted) = as_metadata(&defaulted) {
                     *metadata = defaulted;
                 }
             }
+            Some(())
         }
-        (Value::Object(members), Node::Map(map)) => {
-            members
-                .values_mut()
-                .for_each(|value| apply_element_defaults(value, &map.null_value, map.values.resolve()));
-        }
-        (Value::Array(items), Node::List(list)) => {
-            items
-                .iter_mut()
-                .for_each(|item| apply_element_defaults(item, &list.null_item, list.items.resolve()));
-        }
-        _ => {}
+        (Value::Object(members), Node::Map(map)) => members
+            .values_mut()
+            .try_for_each(|value| apply_element_defaults(value, &map.null_value, map.values.resolve(), bytes_left)),
+        (Value::Array(items), Node::List(list)) => items
+            .iter_mut()
+            .try_for_each(|item| apply_element_defaults(item, &list.null_item, list.items.resolve(), bytes_left)),
+        _ => Some(()),
     }
 }
 
@@ -100,11 +104,31 @@ fn as_metadata(value: &Value) -> Option<Value> {
     decode_metadata(value).ok()
 }
 
-fn apply_element_defaults(value: &mut Value, null: &Option<Value>, schema: &Schema) {
+fn apply_element_defaults(
+    value: &mut Value,
+    null: &Option<Value>,
+    schema: &Schema,
+    bytes_left: &mut usize,
+) -> Option<()> {
     if let (Value::Null, Some(null)) = (&value, null) {
+        *bytes_left = bytes_left.checked_sub(least_len(null))?;
         *value = null.clone();
     }
-    apply_defaults(value, schema);
+    apply_defaults_within(value, schema, bytes_left)
+}
+
+/// Returns a lower bound for the length of a value as JSON.
+fn least_len(value: &Value) -> usize {
+    match value {
+        Value::String(text) => text.len() + 2,
+        Value::Array(items) => 2 + items.iter().map(least_len).sum::<usize>(),
+        Value::Object(members) => 2 + members.iter().map(|(name, value)| least_member_len(name, value)).sum::<usize>(),
+        _ => 1,
+    }
+}
+
+fn least_member_len(name: &str, value: &Value) -> usize {
+    name.len() + 3 + least_len(value)
 }
 
 /// Prunes unknown fields and non-nullable nulls from a custom resource.

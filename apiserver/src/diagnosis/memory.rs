@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use futures_util::FutureExt;
 use kuorum_apiserver_state::app::App;
-use kuorum_cache::{CachePolicy, DataSize, Evictable, Limit, Refusal, Resource, UsageRow};
+use kuorum_cache::{CachePolicy, DataSize, Evictable, Level, Limit, Refusal, Resource, UsageRow};
 use kuorum_diagnostics::format_bytes;
 use kuorum_kinds::descriptor::Scope;
 use kuorum_kinds::kind::Kind;
@@ -149,7 +149,7 @@ pub fn deletion_path(kind: &Kind) -> String {
     }
 }
 
-fn refused(app: &App, Refusal { occupant, limit, bytes }: &Refusal) -> Problem {
+fn refused(app: &App, Refusal { occupant, limit, grown_bytes }: &Refusal) -> Problem {
     let (short, remedy) = match limit {
         Limit::Memory => ("its memory", format!("raise the limit ({})", describe_limit(app))),
         Limit::Quota => ("the store's quota", "raise --quota-backend-bytes".to_owned()),
@@ -157,8 +157,8 @@ fn refused(app: &App, Refusal { occupant, limit, bytes }: &Refusal) -> Problem {
     limit_problem(
         format!("it refuses growth in {occupant}, because {short} is nearly used up"),
         format!(
-            "that takes {}; stop what creates its objects and delete some, or {remedy}. `kuorum ctl usage` shows which",
-            format_bytes(*bytes as u64)
+            "that has grown by {} since the shortage began; stop what creates its objects and delete some, or {remedy}. `kuorum ctl usage` shows which",
+            format_bytes(*grown_bytes as u64)
         ),
     )
 }
@@ -170,7 +170,7 @@ fn shortage(app: &App, resources: &Resources) -> Option<Problem> {
     let evicted = resources.iter().filter(|(_, resource)| is_evicted(resource));
     let evicted: Vec<String> = evicted.take(NAMES_MAX).map(|(kind, _)| kind.qualified_resource()).collect();
 
-    if evicted.is_empty() && !app.cache.is_tight() {
+    if evicted.is_empty() && app.cache.memory_level() == Level::Free {
         return None;
     }
 

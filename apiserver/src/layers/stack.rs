@@ -21,7 +21,6 @@ use super::aggregation::Aggregation;
 use super::audit::Audit;
 use super::authentication::Authentication;
 use super::authorization::Authorization;
-use super::closed::Closed;
 use super::common_headers::CommonHeaders;
 use super::compression::Compression;
 use super::cpu_isolation::CpuIsolation;
@@ -30,7 +29,7 @@ use super::edge::Edge;
 use super::errors::EncodeErrors;
 use super::impersonation::Impersonation;
 use super::log_context::LogContext;
-use super::memory_pause::MemoryPause;
+use super::memory::Memory;
 use super::observation::Observation;
 use super::overload::Overload;
 use super::panic_guard::PanicGuard;
@@ -54,8 +53,7 @@ pub fn build_handler_chain(router: Router, config: &Config) -> Box<dyn HandlerCh
         .layer_fn(Authentication)
         .layer_fn(Audit)
         .layer_fn(Impersonation::new)
-        .layer_fn(MemoryPause)
-        .layer_fn(Closed)
+        .layer_fn(Memory)
         .layer_fn(Overload)
         .layer_fn(CpuIsolation)
         .layer_fn(Authorization)

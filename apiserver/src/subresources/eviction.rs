@@ -65,7 +65,7 @@ pub async fn evict(request: &ResourceRequest<'_>, admission: &Chain, payload: Pa
 
     admission.validate(&review, Some(&object), None).await?;
     let objects = ObjectStorage::new(request)?;
-    let observed = Observed::cached(&objects, objects.namespace(), request.info.name());
+    let observed = Observed::cached(&objects, objects.namespace(), request.info.name()).await?;
     let charged_uid = OnceLock::new();
     let revision =
         retry(observed, |observed| attempt(&objects, observed, delete_options, &options, &charged_uid)).await?;

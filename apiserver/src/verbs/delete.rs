@@ -68,7 +68,7 @@ pub async fn delete_one(
         request.warnings.add(warning);
     }
 
-    let mut observed = Observed::cached(objects, namespace, name);
+    let mut observed = Observed::cached(objects, namespace, name).await?;
     if options.dry_run {
         observed = Box::pin(observed.for_dry_run()).await?;
     }

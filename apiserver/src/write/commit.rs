@@ -169,7 +169,9 @@ impl<'a> Draft<'a> {
             self.objects
                 .enforce_size_limit(&mut self.object, encoded, old, keep_managed_fields)
                 .await?;
-            self.objects.check_growth(self.old, &self.object, encoded)?;
+            self.objects
+                .claim_room(self.old, &self.object, encoded, &mut transaction)
+                .await?;
             transaction.add(PreconditionReason::Object, self.objects.put(self.key(), encoded));
 
             let current = match transaction.commit(request).await {

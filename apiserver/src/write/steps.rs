@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use kuorum_apiserver_admission::{Operation, Review};
+use kuorum_apiserver_http::body::REQUEST_BYTES_MAX;
 use kuorum_apiserver_http::request::query::parse_uint;
 use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_state::clock::now;
@@ -25,6 +26,7 @@ use kuorum_schema::Verb;
 use kuorum_schema::api::meta_v1::{ObjectMeta, PartialObjectMetadata};
 use kuorum_schema::fields::{set_managed_fields, take_managed_fields};
 use kuorum_schema::gated;
+use kuorum_schema::request::Limit;
 
 use super::permissions;
 use super::{Draft, Write, WriteIntent};
@@ -54,14 +56,19 @@ impl<'a> Draft<'a> {
         }
     }
 
-    pub fn apply_defaults(&mut self) {
+    pub fn apply_defaults(&mut self) -> Result<(), ApiError> {
         if self.write.subresource_view.is_none() {
             let kind = self.write.request.kind;
-            kind.default(&mut self.object);
+            if !kind.default_within(&mut self.object, REQUEST_BYTES_MAX) {
+                let message =
+                    format!("the defaults of its schema make the object larger than {REQUEST_BYTES_MAX} bytes");
+                return Err(ApiError::too_large(message).caused_by(Limit::ObjectSize));
+            }
             if let Some(default_times) = kind.descriptor.hooks.default_times {
                 default_times(&mut self.object, &now());
             }
         }
+        Ok(())
     }
 
     /// Records the field manager as the owner of the changed fields.

@@ -37,7 +37,7 @@ use kuorum_apiserver_overload::cpu_isolation::Executor;
 use kuorum_apiserver_telemetry::monitoring::MetricsFilter;
 use kuorum_apiserver_telemetry::traces::Tracer;
 use kuorum_audit::Auditor;
-use kuorum_cache::{Cache, Field, MemoryShares, Resource, ResourceSpec};
+use kuorum_cache::{Cache, Field, Resource, ResourceSpec};
 use kuorum_discovery::Documents;
 use kuorum_encryption::Encryption;
 use kuorum_kinds::descriptor::Scope;
@@ -339,19 +339,6 @@ impl App {
             .known_resource(group, version, plural)
             .ok_or_else(|| ApiError::internal(format!("{plural}.{group} is unknown")))?;
         Ok((kind.clone(), self.resource(kind)?))
-    }
-
-    /// Divides the memory between the caches, the request bodies and the responses.
-    pub fn set_memory(&self, shares: MemoryShares) {
-        self.cache.set_memory(shares);
-        self.divide_pool(shares.pool_quarter(self.cache.memory_usage().heap));
-    }
-
-    /// Limits the memory of requests and responses. See [`MemoryShares::pool_quarter`].
-    pub fn divide_pool(&self, quarter: usize) {
-        self.overload.bodies.set_pool(quarter);
-        self.cache.limit_pins(quarter);
-        self.deliveries.set_limit(quarter / 2);
     }
 
     /// Whether requests get 429 during the drain. With a successor on the port, there is no reason to reject any.

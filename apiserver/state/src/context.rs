@@ -21,7 +21,7 @@ use kuorum_apiserver_http::request::info::RequestInfo;
 use kuorum_apiserver_http::request::negotiate::{Accept, Offer};
 use kuorum_apiserver_http::request::query::Query;
 use kuorum_apiserver_http::status::ApiError;
-use kuorum_apiserver_overload::bodies::decoded_bytes;
+use kuorum_apiserver_overload::bodies::Demand;
 use kuorum_apiserver_overload::cpu_isolation::{LARGE_INPUT_BYTES, Meter};
 use kuorum_apiserver_overload::fair_queue::{FairQueue, Permit, Urgency};
 use kuorum_apiserver_overload::fairness::queue_deadline;
@@ -43,6 +43,8 @@ use tokio::time::{Instant, timeout_at};
 use crate::app::App;
 use crate::request_record::RequestRecord;
 use crate::workers::WorkerClaim;
+
+const TOO_MANY_LARGE: &str = "too many large requests are in progress for this front-end's memory";
 
 /// A request before authentication, with the warnings, annotations and headers that layers collect for it.
 pub struct ReceivedRequest {
@@ -68,8 +70,8 @@ pub struct ReceivedRequest {
     unload_count: UnloadCount,
     /// Set for a list or watch that is subject to priority and fairness.
     pub transfer: OnceLock<Transfer>,
-    /// The share of memory for a large body that is being handled.
-    body_memory: Mutex<Option<Permit>>,
+    /// The share of memory for the body that is being handled.
+    body_memory: Mutex<Option<(Demand, Permit)>>,
 }
 
 impl ReceivedRequest {
@@ -214,37 +216,44 @@ impl Request {
 
     /// Reads the whole body. A large one first waits for the memory to receive it, and then for that to decode it.
     pub async fn read_body(&self, payload: Payload) -> Result<Bytes, ApiError> {
-        let memory = &self.app.overload.bodies;
         // A write of a custom resource may read its body again.
-        let free_bytes = if self.body_memory.lock().is_some() {
-            usize::MAX
-        } else {
-            LARGE_INPUT_BYTES
-        };
+        let is_first = self.body_memory.lock().is_none();
+        let free_bytes = if is_first { LARGE_INPUT_BYTES } else { usize::MAX };
         let receiving = Step::Receiving.begin();
-        let (body, upload) = payload
-            .read(free_bytes, |bytes| self.reserve_memory(&memory.uploads, bytes))
-            .await?;
+        let uploads = &self.app.overload.bodies.uploads;
+        let (body, _upload) = payload.read(free_bytes, |bytes| self.reserve_memory(uploads, bytes)).await?;
         drop(receiving);
 
-        if upload.is_some() {
-            let bytes = decoded_bytes(&body);
-            let cache = &self.app.cache;
-            if bytes > cache.memory_shares().objects() {
+        if is_first && let Some(demand) = Demand::of_body(&body) {
+            if demand.bytes > self.app.cache.memory_shares().objects() {
                 return Err(ApiError::too_large("the request has too many items for this front-end's memory"));
             }
-            let decoding = Box::pin(self.reserve_memory(&memory.decoded, bytes)).await?;
+            let decoding =
+                Box::pin(self.reserve_memory(self.app.overload.bodies.queue_for(demand), demand.bytes)).await?;
             // The queue admits any request that is alone.
-            if bytes > cache.memory_shares().unused(cache.memory_usage().heap) {
-                return Err(ApiError::too_many_requests(
-                    Limit::Memory,
-                    "the data leaves too little memory for this request",
-                    1,
-                ));
+            if demand.is_large
+                && demand.bytes > self.app.cache.memory_shares().unused(self.app.cache.memory_usage().heap)
+            {
+                return Err(lacks_memory("the data leaves too little memory for this request"));
             }
-            *self.body_memory.lock() = Some(decoding);
+            *self.body_memory.lock() = Some((demand, decoding));
         }
         Ok(body)
+    }
+
+    /// Waits for the memory to change a stored object, unless that for the body covers it.
+    pub async fn reserve_for_stored(&self, demand: Demand) -> Result<Option<Permit>, ApiError> {
+        match &mut *self.body_memory.lock() {
+            Some((body, _)) if demand.is_large && !body.is_large => {}
+            // A request that waited in a queue of which it holds a part could wait for itself.
+            Some((body, permit)) => {
+                let is_covered = !demand.is_large || demand.bytes <= 2 * body.bytes || permit.resize(demand.bytes);
+                return if is_covered { Ok(None) } else { Err(lacks_memory(TOO_MANY_LARGE)) };
+            }
+            None => {}
+        }
+        let queue = self.app.overload.bodies.queue_for(demand);
+        self.reserve_memory(queue, demand.bytes).await.map(Some)
     }
 
     /// Waits for `bytes` of a memory budget, or fails with 429.
@@ -263,11 +272,7 @@ impl Request {
         granted.map_err(|_| {
             self.mark_terminated();
             self.add_response_header(CAUSE_HEADER, HeaderValue::from_static(Limit::Memory.name()));
-            ApiError::too_many_requests(
-                Limit::Memory,
-                "too many large requests are in progress for this front-end's memory",
-                1,
-            )
+            lacks_memory(TOO_MANY_LARGE)
         })
     }
 
@@ -305,6 +310,10 @@ impl Request {
         }
         Ok(decision)
     }
+}
+
+fn lacks_memory(message: &'static str) -> ApiError {
+    ApiError::too_many_requests(Limit::Memory, message, 1)
 }
 
 impl Deref for Request {

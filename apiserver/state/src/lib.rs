@@ -25,7 +25,7 @@ pub mod backends;
 pub mod census;
 pub mod conversion;
 pub mod custom;
+mod memory;
 pub mod objects;
-pub mod opening;
 pub mod response;
 pub mod warm_up;

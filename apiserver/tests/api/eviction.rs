@@ -1,6 +1,6 @@
 //! Resources that are served from the store, because of `--watch-cache-sizes` or for lack of memory.
 
-use kuorum_cache::MemoryShares;
+use kuorum_cache::{Governor, MemoryShares};
 use kuorum_cache_testing::InMemory;
 use kuorum_schema::{Value, json};
 use kuorum_test_support::wait::until_true;
@@ -182,41 +182,12 @@ async fn the_largest_resource_leaves_the_cache_without_a_gap_in_its_watches() {
     let watch = server.watch(&format!("{CONFIG_MAPS}?watch=1&timeoutSeconds=1")).await;
     create_large_objects(&server).await;
     server.cache.set_memory(MemoryShares::of(16 << 20));
-    server.cache.evict_until_there_is_room().await;
+    Governor::new(&server.cache, server.app.clone()).settle().await;
     assert!(server.cache.memory_usage().objects < 1 << 20);
     assert_eq!(events(&watch.await), all_names().iter().map(|name| format!("ADDED {name}")).collect::<Vec<_>>());
 
     server.get(&format!("{CONFIG_MAPS}/c00")).await.is(200);
     assert_eq!(server.get("/ui/state").await.json()["uncached"], json!(["configmaps"]));
-}
-
-#[tokio::test]
-async fn a_resource_that_must_be_cached_stops_growing_and_can_be_deleted() {
-    const TEMPLATES: &str = "/api/v1/namespaces/default/podtemplates";
-    let server = Server::start().await;
-    server.cache.set_memory(MemoryShares::of(8 << 20));
-
-    let create = async |name: &str| {
-        server.cache.measure_heap();
-        let container = json!({"name": "c", "image": "i", "args": ["x".repeat(200_000)]});
-        server
-            .post(TEMPLATES, &json!({"metadata": {"name": name}, "template": {"spec": {"containers": [container]}}}))
-            .await
-    };
-
-    let mut count = 0;
-    while create(&format!("t{count}")).await.code == 201 {
-        count += 1;
-        assert!(count < 40);
-    }
-
-    create("more").await.is(507);
-    server
-        .post("/apis/coordination.k8s.io/v1/namespaces/kube-system/leases", &json!({"metadata": {"name": "a"}}))
-        .await
-        .is(201);
-    server.delete(TEMPLATES).await.is(200);
-    create("more").await.is(201);
 }
 
 #[tokio::test]

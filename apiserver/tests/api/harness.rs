@@ -13,7 +13,7 @@ use kuorum_apiserver_http::body::Payload;
 use kuorum_apiserver_options::Config;
 use kuorum_apiserver_state::app::App;
 use kuorum_auth::authn::static_tokens::StaticTokens;
-use kuorum_cache::Cache;
+use kuorum_cache::{Cache, Governor};
 use kuorum_cache_testing::InMemory;
 use kuorum_schema::Value;
 use kuorum_schema::features::{Gate, Release};
@@ -73,7 +73,7 @@ impl Server {
         cache.start();
         tokio::spawn(kuorum_apiserver_state::app::release::run(app.clone()));
         tokio::spawn(kuorum_apiserver_state::custom::run(app.clone()));
-        tokio::spawn(kuorum_apiserver_state::opening::open_when_whole(app.clone()));
+        tokio::spawn(open_when_whole(app.clone()));
         tokio::spawn(kuorum_apiserver_controllers::crds::run(app.clone()));
         Server { app, cache }
     }
@@ -250,6 +250,16 @@ pub const MERGE: &str = "application/merge-patch+json";
 
 pub fn config_map(name: &str) -> Value {
     kuorum_schema::json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": {"k": "v"}})
+}
+
+/// Runs a governor only while the front-end is closed, because it would undo the evictions that tests make.
+async fn open_when_whole(app: Arc<App>) {
+    let mut governor = Governor::new(&app.cache, app.clone());
+    loop {
+        app.cache.wait_for_residence(|| app.cache.is_closed()).await;
+        let pause = governor.step();
+        governor.work(pause).await;
+    }
 }
 
 /// Evicts the caches and lets them return, every few writes. No controller may notice that.

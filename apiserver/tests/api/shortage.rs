@@ -4,7 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use kuorum_apiserver_options::Config;
-use kuorum_cache::{MemoryShares, Room};
+use kuorum_apiserver_overload::bodies::Demand;
+use kuorum_apiserver_overload::fair_queue::Urgency;
+use kuorum_apiserver_overload::owner::Owner;
+use kuorum_apiserver_state::app::App;
+use kuorum_cache::{Governor, MemoryShares, Room};
 use kuorum_cache_testing::InMemory;
 use kuorum_schema::{Value, json};
 use tokio::time::{Duration, Instant, sleep};
@@ -13,15 +17,17 @@ use crate::harness::{MERGE, Server, TestResponse, without_service_accounts};
 use crate::unloading::{annotation, deployment, pod};
 
 const MEMORY_BYTES: usize = 32 << 20;
+const NAMESPACES: &str = "/api/v1/namespaces";
 const TEAM: &str = "/api/v1/namespaces/team";
 const SHOP: &str = "/api/v1/namespaces/shop";
 const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces";
 const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/team/deployments";
 
-/// A cluster in which the namespace `team` takes the most.
+/// A cluster in which the namespace `shop` takes the most, and `team` is about to run away.
 struct Crowded {
     server: Server,
     heap: Arc<AtomicUsize>,
+    governor: Governor<App>,
 }
 
 impl Crowded {
@@ -33,26 +39,33 @@ impl Crowded {
         let server = Server::with_config(config).await;
         let heap = Arc::new(AtomicUsize::new(0));
         let metered = heap.clone();
-        server.cache.set_memory(MemoryShares::of(MEMORY_BYTES));
+        server.app.set_memory(MemoryShares::of(MEMORY_BYTES));
         server.cache.set_heap_meter(move || metered.load(Ordering::Relaxed));
 
         for name in ["team", "shop"] {
-            server.post("/api/v1/namespaces", &named(name)).await.is(201);
+            server.post(NAMESPACES, &named(name)).await.is(201);
         }
         for number in 0..20 {
-            let mut large = pod(&format!("p{number}"));
-            large["metadata"]["annotations"] = json!({"b": "x".repeat(200_000)});
-            large["metadata"]["finalizers"] = json!(["example.com/f"]);
-            server.post(&format!("{TEAM}/pods"), &large).await.is(201);
+            server.post(&format!("{SHOP}/pods"), &large_pod(number)).await.is(201);
         }
-        server.post(DEPLOYMENTS, &deployment("d")).await.is(201);
-        server.post(&format!("{LEASES}/team/leases"), &named("l")).await.is(201);
-        Crowded { server, heap }
+        let mut workload = deployment("d");
+        workload["spec"]["replicas"] = 5.into();
+        server.post(DEPLOYMENTS, &workload).await.is(201);
+        server.post(&format!("{LEASES}/shop/leases"), &named("l")).await.is(201);
+        Crowded {
+            governor: Governor::new(&server.cache, server.app.clone()),
+            server,
+            heap,
+        }
     }
 
-    fn set_heap(&self, percent: usize) {
+    fn set_heap(&mut self, percent: usize) {
         self.heap.store(MEMORY_BYTES / 100 * percent, Ordering::Relaxed);
-        self.server.cache.measure_heap();
+        self.governor.step();
+    }
+
+    fn set_quota(&self, room: Room) {
+        self.server.cache.memory_backend().unwrap().set_quota(room);
     }
 
     async fn as_tenant(&self, method: &str, path: &str, body: &Value) -> TestResponse {
@@ -61,40 +74,54 @@ impl Crowded {
         self.server.call_with(method, path, &headers, Some(body.to_string())).await
     }
 
+    /// Creates ever smaller Pods in `team`, until it has no part of the reserve left. Returns the last refusal.
+    async fn run_away(&self) -> TestResponse {
+        let mut padding = 200_000;
+        for number in 0..200 {
+            let mut pod = large_pod(number);
+            pod["metadata"]["annotations"] = json!({"b": number.to_string().repeat(padding / 3)});
+            let response = self.as_tenant("POST", &format!("{TEAM}/pods"), &pod).await;
+            match response.code {
+                201 => {}
+                _ if padding == 0 => return response.is(507),
+                _ => padding /= 4,
+            }
+        }
+        panic!("the runaway is not stopped");
+    }
+
     /// Checks that `team` cannot grow, that everything else works, and that the operator is told.
     async fn check_only_team_is_refused(&self, limit: &str) {
         let server = &self.server;
-        let refusal = self.as_tenant("POST", &format!("{TEAM}/pods"), &pod("new")).await.is(507);
+        let refusal = self.run_away().await;
         assert!(refusal.message().contains(r#"namespace "team""#) && refusal.message().contains(limit));
-        self.as_tenant("POST", &format!("{LEASES}/team/leases"), &named("new"))
-            .await
-            .is(507);
-        self.as_tenant("PATCH", &format!("{LEASES}/team/leases/l"), &annotation(1))
-            .await
-            .is(507);
-        server.patch(&format!("{TEAM}/pods/p0"), MERGE, &annotation(1)).await.is(507);
+        server.post(&format!("{TEAM}/pods"), &large_pod(999)).await.is(507);
 
-        self.as_tenant("POST", &format!("{SHOP}/pods"), &pod("new")).await.is(201);
+        // The largest namespace replaces a Pod, and its operator takes over.
+        self.as_tenant("POST", &format!("{SHOP}/pods"), &large_pod(20)).await.is(201);
+        let holder = json!({"spec": {"holderIdentity": "another"}});
+        self.as_tenant("PATCH", &format!("{LEASES}/shop/leases/l"), &holder)
+            .await
+            .is(200);
         server.post("/api/v1/nodes", &named("n")).await.is(201);
-        server.post(&format!("{LEASES}/kube-system/leases"), &named("l")).await.is(201);
+
+        // The refused one records what exists, and shrinks. Its tenant adds nothing along with that.
+        let path = format!("{TEAM}/pods/p0");
+        let status = json!({"status": {"phase": "Failed", "message": "x".repeat(3000)}});
+        server.patch(&format!("{path}/status"), MERGE, &status).await.is(200);
         let quota = json!({"metadata": {"name": "q"}, "spec": {"hard": {"secrets": "0"}}});
         server.post(&format!("{TEAM}/resourcequotas"), &quota).await.is(201);
-        let stop = json!({"spec": {"replicas": 0}});
-        server
-            .patch(&format!("{DEPLOYMENTS}/d?fieldManager=kubectl"), MERGE, &stop)
+        let mut fewer = json!({"spec": {"replicas": 4}});
+        self.as_tenant("PATCH", &format!("{DEPLOYMENTS}/d/scale?fieldManager=kubectl"), &fewer)
             .await
             .is(200);
-
-        // A tenant cannot take the reserve through its terminating objects.
-        let path = format!("{TEAM}/pods/p1");
-        self.as_tenant("DELETE", &path, &json!({"gracePeriodSeconds": 0})).await.is(200);
-        self.as_tenant("PATCH", &path, &annotation(1000)).await.is(507);
-        let status = json!({"status": {"phase": "Failed"}});
-        self.as_tenant("PATCH", &format!("{path}/status"), &status).await.is(200);
-        self.as_tenant("PATCH", &path, &json!({"metadata": {"finalizers": null}}))
+        fewer["spec"]["replicas"] = 0.into();
+        fewer["metadata"] = annotation(3000)["metadata"].clone();
+        self.as_tenant("PATCH", &format!("{DEPLOYMENTS}/d"), &fewer).await.is(507);
+        fewer["metadata"] = json!({});
+        self.as_tenant("PATCH", &format!("{DEPLOYMENTS}/d?fieldManager=other"), &fewer)
             .await
             .is(200);
-        server.get(&path).await.is(404);
 
         tokio::spawn(kuorum_apiserver::diagnosis::run(server.app.clone()));
         sleep(Duration::from_secs(10)).await;
@@ -109,6 +136,13 @@ impl Crowded {
             .filter(|line| line.starts_with("kuorum_growth_refused"))
             .collect();
         assert_eq!(series, [format!(r#"kuorum_growth_refused{{kind="namespace",name="team",limit="{limit}"}} 1"#)]);
+
+        self.as_tenant("DELETE", &path, &json!({"gracePeriodSeconds": 0})).await.is(200);
+        self.as_tenant("PATCH", &path, &annotation(1000)).await.is(507);
+        self.as_tenant("PATCH", &path, &json!({"metadata": {"finalizers": null}}))
+            .await
+            .is(200);
+        server.get(&path).await.is(404);
     }
 }
 
@@ -116,94 +150,165 @@ fn named(name: &str) -> Value {
     json!({"metadata": {"name": name}})
 }
 
+fn large_pod(number: usize) -> Value {
+    let mut large = pod(&format!("p{number}"));
+    large["metadata"]["annotations"] = json!({"b": "x".repeat(200_000)});
+    large["metadata"]["finalizers"] = json!(["example.com/f"]);
+    large
+}
+
 #[tokio::test(start_paused = true)]
-async fn the_namespace_that_fills_the_memory_is_refused_first() {
-    let cluster = Crowded::start().await;
+async fn the_namespace_that_fills_the_memory_is_refused_and_a_larger_one_is_not() {
+    let mut cluster = Crowded::start().await;
     cluster.set_heap(63);
     cluster.check_only_team_is_refused("memory").await;
 
-    cluster.set_heap(73);
-    for number in 0.. {
-        let mut large = pod(&format!("p{number}"));
-        large["metadata"]["annotations"] = json!({"b": "x".repeat(200_000)});
-        if cluster.server.post(&format!("{SHOP}/pods"), &large).await.code == 507 {
-            break;
-        }
-        assert!(number < 10, "a second runaway is not stopped");
-    }
-    cluster.server.post("/api/v1/nodes", &named("late")).await.is(201);
-    let path = format!("{TEAM}/pods/p2");
-    cluster.server.delete(&format!("{path}?gracePeriodSeconds=0")).await.is(200);
-    cluster
-        .as_tenant("PATCH", &path, &json!({"metadata": {"finalizers": null}}))
-        .await
-        .is(200);
-
     cluster.set_heap(55);
-    cluster.as_tenant("POST", &format!("{TEAM}/pods"), &pod("again")).await.is(201);
+    cluster
+        .as_tenant("POST", &format!("{TEAM}/pods"), &large_pod(999))
+        .await
+        .is(201);
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_namespace_that_fills_the_store_is_refused_first() {
+async fn the_namespace_that_fills_the_store_is_refused_and_a_larger_one_is_not() {
     let cluster = Crowded::start().await;
-    let backend = cluster.server.cache.memory_backend().unwrap();
-    backend.set_quota(Room { free: 450_000, reserve: 500_000 });
+    cluster.set_quota(Room { free: 1_500_000, reserve: 2_000_000 });
     cluster.check_only_team_is_refused("quota").await;
 
-    backend.set_quota(Room::default());
-    cluster.as_tenant("POST", &format!("{TEAM}/pods"), &pod("again")).await.is(201);
+    cluster.set_quota(Room::default());
+    cluster
+        .as_tenant("POST", &format!("{TEAM}/pods"), &large_pod(999))
+        .await
+        .is(201);
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_update_that_ends_sharing_counts_as_growth() {
+async fn leaked_namespaces_are_refused_together() {
     let cluster = Crowded::start().await;
-    for name in ["a", "b", "c"] {
-        let mut replica = pod(name);
-        replica["metadata"]["annotations"] = annotation(20_000)["metadata"]["annotations"].clone();
-        replica["metadata"]["finalizers"] = json!(["example.com/f", "example.com/g"]);
-        cluster.as_tenant("POST", &format!("{TEAM}/pods"), &replica).await.is(201);
+    cluster.set_quota(Room { free: 1_500_000, reserve: 2_000_000 });
+    let mut codes = Vec::new();
+    for number in 0..5 {
+        cluster.server.post(NAMESPACES, &named(&format!("run-{number}"))).await.is(201);
+        codes.push(
+            cluster
+                .server
+                .post(&format!("{NAMESPACES}/run-{number}/pods"), &large_pod(0))
+                .await
+                .code,
+        );
+    }
+    assert_eq!(codes, [201, 201, 201, 201, 507]);
+    cluster.server.post(&format!("{TEAM}/pods"), &large_pod(0)).await.is(201);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_namespace_is_charged_for_what_its_pods_share_and_for_the_end_of_that() {
+    let mut cluster = Crowded::start().await;
+    cluster.set_heap(63);
+    let path = |name: &str| format!("{TEAM}/pods/{name}");
+    let rewrite = |text: String| json!({"metadata": {"annotations": {"a": text}}});
+
+    // After an update, the first Pod of a workload is a replica too.
+    let mut workloads = 0;
+    'runaway: loop {
+        let names = ["a", "b"].map(|name| format!("{name}{workloads}"));
+        for name in &names {
+            let mut replica = pod(name);
+            replica["metadata"]["annotations"] = json!({"a": format!("{workloads:04}").repeat(10_000)});
+            if cluster.as_tenant("POST", &format!("{TEAM}/pods"), &replica).await.code == 507 {
+                break 'runaway;
+            }
+        }
+        for name in &names {
+            let status = json!({"status": {"phase": "Running"}});
+            cluster
+                .server
+                .patch(&format!("{}/status", path(name)), MERGE, &status)
+                .await
+                .is(200);
+        }
+        workloads += 1;
+        assert!(workloads < 40, "shared data is charged to nobody");
     }
 
-    let path = format!("{TEAM}/pods/b");
-    cluster.as_tenant("DELETE", &path, &json!({})).await.is(200);
-
-    cluster.set_heap(63);
-    let mut removal = json!({"metadata": {"finalizers": ["example.com/f"], "annotations": {"a": "y".repeat(20_000)}}});
-    cluster.as_tenant("PATCH", &path, &removal).await.is(507);
-    removal["metadata"]["annotations"] = json!({});
-    cluster.as_tenant("PATCH", &path, &removal).await.is(200);
-
-    let rewrite = |key: &str, bytes: usize| json!({"metadata": {"annotations": {key: "y".repeat(bytes)}}});
     cluster
-        .as_tenant("PATCH", &format!("{TEAM}/pods/c"), &rewrite("a", 20_000))
+        .as_tenant("PATCH", &path("b0"), &rewrite("y".repeat(40_000)))
         .await
         .is(507);
-    cluster
-        .as_tenant("PATCH", &format!("{TEAM}/pods/p0"), &rewrite("b", 190_000))
-        .await
-        .is(200);
 }
 
 #[tokio::test(start_paused = true)]
-async fn requests_pause_and_watches_are_refused_before_a_front_end_closes() {
-    let cluster = Crowded::start().await;
-    let server = &cluster.server;
-    cluster.set_heap(90);
-    server.cache.close_if_exhausted(0);
-    cluster
-        .as_tenant("GET", &format!("{SHOP}/pods?watch=1"), &Value::Null)
-        .await
-        .is(429);
-
-    let duration = async |path: &str| {
+async fn requests_pause_and_watches_are_refused_while_the_heap_is_too_large() {
+    let mut cluster = Crowded::start().await;
+    let duration = async |cluster: &Crowded, path: &str| {
         let begun = Instant::now();
-        server.get(path).await.is(200);
+        cluster.server.get(path).await.is(200);
         begun.elapsed()
     };
-    assert_eq!(duration(&format!("{LEASES}/team/leases/l")).await, Duration::ZERO);
-    assert_eq!(duration(SHOP).await, Duration::from_secs(1));
+    cluster.set_heap(50);
+    cluster.set_heap(90);
+    cluster
+        .as_tenant("GET", &format!("{TEAM}/pods?watch=1"), &Value::Null)
+        .await
+        .is(429);
+    assert_eq!(duration(&cluster, &format!("{LEASES}/shop/leases/l")).await, Duration::ZERO);
+    assert_eq!(duration(&cluster, SHOP).await, Duration::from_secs(1));
 
     cluster.set_heap(80);
-    server.cache.close_if_exhausted(0);
-    assert_eq!(duration(SHOP).await, Duration::ZERO);
+    assert_eq!(duration(&cluster, SHOP).await, Duration::ZERO);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_user_whose_watches_have_its_share_gets_no_more_while_memory_is_tight() {
+    let mut cluster = Crowded::start().await;
+    let path = format!("{TEAM}/pods?watch=1&timeoutSeconds=10");
+    cluster.server.app.set_memory(MemoryShares::of(1 << 20));
+    cluster.heap.store(600 << 10, Ordering::Relaxed);
+    cluster.governor.step();
+
+    let watches = futures_util::future::join_all((0..30).map(|_| cluster.as_tenant("GET", &path, &Value::Null))).await;
+    let rejected = watches.iter().filter(|response| response.code == 429).count();
+    assert_eq!((rejected, cluster.server.app.overload.clients.held()), (4, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_small_patch_waits_for_the_memory_to_decode_its_object() {
+    let cluster = Crowded::start().await;
+    let bodies = &cluster.server.app.overload.bodies;
+    let large = Demand { bytes: MEMORY_BYTES, is_large: true };
+    let stranger = Owner::Address([192, 0, 2, 1].into());
+    let all = bodies.queue_for(large).enqueue(&stranger, large.bytes, Urgency::Normal);
+
+    let path = format!("{SHOP}/pods/p0");
+    cluster.as_tenant("PATCH", &path, &annotation(1)).await.is(429);
+    cluster
+        .as_tenant("PATCH", &format!("{DEPLOYMENTS}/d"), &annotation(5000))
+        .await
+        .is(200);
+    drop(all);
+    cluster.as_tenant("PATCH", &path, &annotation(1)).await.is(200);
+    assert_eq!(bodies.held(), 0);
+}
+
+#[tokio::test]
+async fn defaulting_stops_at_the_size_limit() {
+    let server = Server::start().await;
+    let item = json!({"type": "object", "properties": {"text": {"type": "string", "default": "x".repeat(10_000)}}});
+    let schema = json!({"type": "object", "properties": {"items": {"type": "array", "items": item}}});
+    let version = json!({"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": schema}});
+    let names = json!({"plural": "reports", "kind": "Report"});
+    let spec = json!({"group": "example.com", "scope": "Cluster", "names": names, "versions": [version]});
+    let definition = json!({"metadata": {"name": "reports.example.com"}, "spec": spec});
+    server
+        .post("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", &definition)
+        .await
+        .is(201);
+
+    let create = async |items: usize| {
+        let report = json!({"apiVersion": "example.com/v1", "kind": "Report", "metadata": {"name": "r"}, "items": vec![json!({}); items]});
+        server.post("/apis/example.com/v1/reports", &report).await
+    };
+    kuorum_test_support::wait::until_true("the CRD", async || create(100).await.code == 201).await;
+    assert!(create(100_000).await.is(413).message().contains("defaults"));
 }

@@ -2,7 +2,7 @@
 
 use kuorum_apiserver_options::Config;
 use kuorum_apiserver_state::loopback::Client;
-use kuorum_cache::{MemoryShares, Namespaces, Resource};
+use kuorum_cache::{Namespaces, Resource};
 use kuorum_cache_testing::InMemory;
 use kuorum_schema::{Value, json};
 use tokio::time::{Duration, sleep};
@@ -343,9 +343,8 @@ async fn a_closed_leader_releases_its_lease() {
 }
 
 #[tokio::test]
-async fn a_compaction_drops_cached_protobuf() {
+async fn a_repacking_drops_cached_protobuf() {
     let server = Server::start().await;
-    server.cache.set_memory(MemoryShares::of(1 << 20));
     let mut large = pod("a");
     large["metadata"]["annotations"] = annotation(10_000)["metadata"]["annotations"].clone();
     server.post(PODS, &large).await.is(201);
@@ -355,7 +354,7 @@ async fn a_compaction_drops_cached_protobuf() {
     let before = server.call_with("GET", PODS, &accept, None::<String>).await.is(200);
     assert!(pods.view().unwrap().get("default", "a").unwrap().has_cached_message());
 
-    server.cache.compact_all().await;
+    pods.repack().await;
     assert!(!pods.view().unwrap().get("default", "a").unwrap().has_cached_message());
     assert_eq!(server.call_with("GET", PODS, &accept, None::<String>).await.body, before.body);
 }

@@ -73,14 +73,14 @@ impl Quota {
         self.occupied_bytes() <= self.limit_without_headroom()
     }
 
-    /// Returns how many bytes of Events fit now. They stop a whole headroom before the largest namespace does, which
-    /// would otherwise be refused because of them.
+    /// Returns how many bytes of Events fit now. They stop a whole headroom before the reserve, or namespaces would
+    /// be refused because of them.
     pub fn free_bytes_for_events(&self) -> u64 {
         let room = self.room();
         room.free_bytes.saturating_sub(2 * room.reserve_bytes)
     }
 
-    /// Returns what is left for objects. Front-ends keep the headroom for the namespaces that take little.
+    /// Returns what is left for objects. Front-ends divide the headroom among the namespaces.
     pub fn room(&self) -> Room {
         Room {
             free_bytes: self.limit.saturating_sub(self.occupied_bytes()),

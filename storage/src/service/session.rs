@@ -36,6 +36,8 @@ const MESSAGES_AHEAD: usize = 16;
 
 /// How long a session may take to send `open`. A front-end sends it with the call.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
+/// Outside the reserve, the room is reported when it has changed by one part in this many of the reserve.
+const ROOM_STEPS: u64 = 16;
 
 type Sender = mpsc::Sender<Result<SessionResponse, Status>>;
 
@@ -134,7 +136,6 @@ struct Session {
     reported_level: u64,
     /// The keys of the front-end's cluster.
     prefix: Bytes,
-    /// The room as last sent, if it was short.
     reported_room: Option<Room>,
     reported_skips: Arc<Skips>,
     /// As of the session's start. A later drop or restore takes nothing from the front-end that it was not entitled to.
@@ -291,19 +292,26 @@ impl Session {
         send(responses, ResponseKind::FeatureLevel(level)).await
     }
 
-    /// Sends the room under the quota that is shortest, so that the front-end can refuse those who take the most.
+    /// Sends the room under the quota that is shortest, so that the front-end can refuse those who grow the most. Only
+    /// within the reserve does it need each change.
     async fn report_room(&mut self, responses: &Sender) -> Result<(), Disconnected> {
         let of_prefix = self.service.store.prefix_quotas().map(|quotas| quotas.rooms(&self.prefix));
-        let rooms = of_prefix.into_iter().flatten().chain([self.service.proposer.quota().room()]);
-        let short = rooms.filter(|room| room.free_bytes < room.reserve_bytes);
-        let room = short.min_by_key(|room| room.free_bytes);
-        if room == self.reported_room {
+        let of_store = self.service.proposer.quota().room();
+        let urgency = |room: &Room| (room.free_bytes >= room.reserve_bytes, room.free_bytes);
+        let room = of_prefix
+            .into_iter()
+            .flatten()
+            .fold(of_store, |a, b| std::cmp::min_by_key(a, b, urgency));
+
+        let is_known = |reported: Room| match reported.free_bytes.min(room.free_bytes) {
+            free if free < room.reserve_bytes => reported == room,
+            _ => reported.free_bytes.abs_diff(room.free_bytes) <= room.reserve_bytes / ROOM_STEPS,
+        };
+        if self.reported_room.is_some_and(is_known) {
             return Ok(());
         }
-
-        self.reported_room = room;
-        let ample = Room { free_bytes: u64::MAX, reserve_bytes: 0 };
-        send(responses, ResponseKind::Room(room.unwrap_or(ample))).await
+        self.reported_room = Some(room);
+        send(responses, ResponseKind::Room(room)).await
     }
 
     /// Sends the history's identity until it has an id. A new history is never announced: it ends the session.
@@ -324,8 +332,9 @@ impl Session {
     /// Sends all available events, and acknowledges the fences that they cover.
     async fn deliver(&mut self, responses: &Sender) -> Result<Delivered, SessionEnd> {
         loop {
-            self.report_room(responses).await?;
             let next = self.subscriber.next().await;
+            // A front-end that has the event of a write must find it in the room.
+            self.report_room(responses).await?;
             self.report_skips(responses).await?;
             match next {
                 Ok(Some(mut delivery)) => {

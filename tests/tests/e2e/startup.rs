@@ -39,8 +39,8 @@ fn with_a_full_store_a_restarted_front_end_is_ready_and_deletes() -> Result<()> 
             Ok(error.contains(refusal).then_some(()))
         })
     };
-    // The store has room for the last tenth, which is kept for other namespaces.
-    create_until(r#"take less than namespace "default""#)?;
+    // The store has room for a part of the last tenth, which is kept for other namespaces.
+    create_until(r#"namespace "default" has had its part"#)?;
     kubectl.run(&["create", "configmap", "other", "--namespace=kube-public"])?;
     cluster.set_quota(3_000_000)?;
     create_until("database space exceeded")?;

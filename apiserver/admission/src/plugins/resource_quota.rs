@@ -95,7 +95,7 @@ impl Plugin for ResourceQuota {
             if creates_claim && let Some(pod) = devices::owning_pod(object) {
                 // Only a pod's first claim is free, so the cache must show one before the next is evaluated.
                 let key = format!("resourceclaims/{}/{}", review.namespace, pod.uid());
-                transaction.hold_lock(review.request.app.key_locks.lock(key).await);
+                transaction.hold(review.request.app.key_locks.lock(key).await);
             }
 
             let charge = self.charge(review, evaluator, object, old)?;

@@ -37,6 +37,8 @@ pub(super) struct Template {
     pub document: Arc<Document>,
     /// The protobuf message of the first replica that was encoded.
     pub message: OnceLock<SharedMessage>,
+    /// How many objects in a cache are this template, or its replicas.
+    pub cached_users: AtomicUsize,
     shape: Shape,
     /// Identifies the object that `document` is a version of.
     create_revision: u64,
@@ -70,6 +72,7 @@ impl Template {
         let template = Arc::new(Template {
             document: document.clone(),
             message: OnceLock::new(),
+            cached_users: AtomicUsize::new(0),
             shape,
             create_revision,
             has_replicas: AtomicBool::new(false),

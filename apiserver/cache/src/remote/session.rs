@@ -34,8 +34,8 @@ use super::survey::{self, SEARCH_INTERVAL, SILENCE};
 use super::write::TxnWriter;
 use crate::inner::CacheInner;
 use crate::invariants::{Violation, check_event_order};
+use crate::memory::reserve::Room;
 use crate::negotiation::Negotiation;
-use crate::reserve::Room;
 use crate::resource::Resource;
 
 /// The pause after all members were tried. It starts short, because an election takes less than a second.
@@ -377,10 +377,10 @@ impl Session {
             Some(Response::FeatureLevel(level)) => cache.context.negotiation.set_cluster_level(level),
             Some(Response::Room(room)) => {
                 let bytes = |bytes| usize::try_from(bytes).unwrap_or(usize::MAX);
-                *cache.context.quota.write() = Room {
+                cache.context.set_quota(Room {
                     free: bytes(room.free_bytes),
                     reserve: bytes(room.reserve_bytes),
-                };
+                });
             }
             Some(Response::Skips(skips)) => *cache.context.progress.skips.write() = skips,
             Some(Response::MedianTimeMs(time_ms)) => self.fences.compare_clock(time_ms),
@@ -400,8 +400,7 @@ impl Session {
     fn begin_service(&mut self, cache: &CacheInner, member: &Current<'_>, opened: &v1::session_response::Opened) {
         let url = member.url;
         cache.context.negotiation.set_request_limit(opened.request_bytes_max);
-        // A member reports the quota only while it is short.
-        *cache.context.quota.write() = Room::default();
+        cache.context.memory.ledgers.lock().quota.forget_room();
         self.lineage.record_own(&self.members, url);
         cache.context.progress.compact(opened.compact_revision);
 

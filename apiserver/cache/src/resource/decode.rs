@@ -8,8 +8,8 @@ use tokio::time::Instant;
 
 use super::Resource;
 use crate::error::StoreError;
-use crate::memory::{OBJECT_OVERHEAD_BYTES, cached_bytes};
-use crate::object::Object;
+use crate::memory::OBJECT_OVERHEAD_BYTES;
+use crate::object::{Object, cached_bytes};
 use crate::transform::{ENCRYPTED_PREFIX, KeyTag, TransformerError, Unreadable};
 
 /// The result of decoding a stored value.
@@ -145,20 +145,6 @@ impl Resource {
         let kept = self.kept_part(object);
         let cached = self.view().ok().and_then(|view| view.peek_key(kept.key()));
         cached.filter(|cached| cached.is_copy_of(&kept)).unwrap_or(kept)
-    }
-
-    /// Returns whether the cache would need more memory if `old` got the stored value `new`, which is not longer. It
-    /// can, if it keeps only a part of `old`: the metadata, or the difference from a template.
-    pub fn would_take_more(&self, old: &Object, new: &[u8]) -> bool {
-        let Some(cached) = self.view().ok().and_then(|view| view.peek_key(old.key())) else {
-            return false;
-        };
-        if cached.has_body() && cached.own_bytes() >= cached.json_len() {
-            return false;
-        }
-
-        let new = Object::decode(old.key(), new, old.create_revision(), old.revision(), &self.spec().fields);
-        new.is_ok_and(|new| self.kept_part(Arc::new(new)).own_bytes() > cached.own_bytes())
     }
 
     /// Returns as much of an object as the resource keeps in memory.

@@ -9,8 +9,8 @@ use tokio::time::Instant;
 use super::contents::Contents;
 use super::{DecodedValue, Resource};
 use crate::invariants::debit;
-use crate::memory::{TooLarge, cached_bytes};
-use crate::object::Object;
+use crate::memory::TooLarge;
+use crate::object::{Object, cached_bytes};
 use crate::observer::Change;
 use crate::snapshot::ResourceState;
 use crate::transform::Resolved;
@@ -65,6 +65,7 @@ impl Resource {
         let replaced = replaced.map(|contents| contents.state.load_full()).unwrap_or_default();
         self.shared.pins.release_all();
         self.account_for(replaced.objects.iter(), objects.iter());
+        self.revise_estimate(replaced.objects.iter(), objects.iter());
         self.shared.freed_bytes.store(0, Ordering::Relaxed);
     }
 
@@ -77,14 +78,6 @@ impl Resource {
         let removed_bytes = cached_bytes(removed.clone());
         let bytes = self.cached_bytes() + cached_bytes(added.clone());
         self.shared.subtotal.set(debit("cached objects", bytes, removed_bytes));
-
-        // Events are never refused here, and leave memory by themselves.
-        if !self.may_be_uncached()
-            && let Some(context) = self.shared.context.upgrade()
-        {
-            let prefix = &self.spec().prefix;
-            context.occupancy.record(prefix, self.weight(), removed.clone(), added.clone());
-        }
         self.shared.pins.record(removed, added);
         removed_bytes
     }
@@ -122,23 +115,28 @@ impl Resource {
     }
 
     fn swap(&self, contents: &Contents, state: ResourceState, changes: &[Change], resolved: &Resolved) {
-        let bytes_before = self.cached_bytes();
         self.shared.observers.changed(changes);
-        let freed_bytes = self.swap_unobserved(contents, state, changes);
+        contents.swap(Arc::new(state), changes);
+        let freed_bytes = self.account_for(removed(changes), added(changes));
+        self.shared.freed_bytes.fetch_add(freed_bytes, Ordering::Relaxed);
+        self.charge(changes);
+
         contents.unreadable.remove(resolved);
         self.shared.event_handlers.changed(changes);
-
-        self.shared.freed_bytes.fetch_add(freed_bytes, Ordering::Relaxed);
-        if let Some(context) = self.shared.context.upgrade() {
-            context.memory.record_growth(self.cached_bytes().saturating_sub(bytes_before));
-        }
     }
 
-    /// Replaces the state for readers only. Returns the size of the objects that it no longer has.
-    pub(crate) fn swap_unobserved(&self, contents: &Contents, state: ResourceState, changes: &[Change]) -> usize {
+    /// Replaces the state for readers only, by one with other forms of the same versions.
+    pub(crate) fn swap_unobserved(&self, contents: &Contents, state: ResourceState, changes: &[Change]) {
         contents.swap(Arc::new(state), changes);
-        let removed = changes.iter().filter_map(|change| change.before.as_ref());
-        let added = changes.iter().filter_map(|change| change.after.as_ref());
-        self.account_for(removed, added)
+        self.account_for(removed(changes), added(changes));
+        self.revise_estimate(removed(changes), added(changes));
     }
+}
+
+fn removed(changes: &[Change]) -> impl Iterator<Item = &Arc<Object>> + Clone {
+    changes.iter().filter_map(|change| change.before.as_ref())
+}
+
+fn added(changes: &[Change]) -> impl Iterator<Item = &Arc<Object>> + Clone {
+    changes.iter().filter_map(|change| change.after.as_ref())
 }

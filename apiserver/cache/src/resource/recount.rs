@@ -5,8 +5,7 @@ use std::sync::Arc;
 use super::Resource;
 use super::contents::{ByKey, Contents};
 use crate::invariants::{Violation, check_account};
-use crate::memory::cached_bytes;
-use crate::object::Object;
+use crate::object::{Object, cached_bytes};
 use crate::object_tree::ObjectTree;
 
 impl Resource {

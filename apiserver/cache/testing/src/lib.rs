@@ -4,6 +4,7 @@
 //! API server tests run on it, and it is the reference model for the remote store.
 
 mod lone_resource;
+mod no_front_end;
 
 use std::collections::BTreeMap;
 use std::future::ready;
@@ -23,6 +24,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 pub use lone_resource::LoneResource;
+pub use no_front_end::{NoFrontEnd, governor};
 
 const STORE_IS_ALIVE: &str = "the backend is reached through its store";
 

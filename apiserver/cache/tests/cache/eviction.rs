@@ -7,10 +7,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use futures_util::future::join_all;
 use kuorum_cache::watch::{ChunkLimits, Filter, JsonLines, Scope, WatchError, WatchStart, Watcher};
 use kuorum_cache::{
-    Cache, CachePolicy, Evictable, Growth, MemoryShares, Namespaces, Object, Resource, ResourceSpec, StoreError, Txn,
-    value,
+    Cache, CachePolicy, Evictable, Governor, Growth, MemoryShares, Namespaces, Object, Purpose, Resource, ResourceSpec,
+    StoreError, Txn, value,
 };
-use kuorum_cache_testing::{InMemory, PastReads};
+use kuorum_cache_testing::{InMemory, NoFrontEnd, PastReads, governor};
 use tokio::time::{Duration, Instant};
 
 const MEMORY_BYTES: usize = 8 << 20;
@@ -19,6 +19,7 @@ struct Fixture {
     cache: Cache,
     things: Resource,
     heap: Arc<AtomicUsize>,
+    governor: Governor<NoFrontEnd>,
 }
 
 impl Fixture {
@@ -35,7 +36,12 @@ impl Fixture {
             namespaced: false,
             fields: Vec::new(),
         };
-        let fixture = Fixture { things: cache.register_with(spec, policy), cache, heap };
+        let fixture = Fixture {
+            things: cache.register_with(spec, policy),
+            governor: governor(&cache),
+            cache,
+            heap,
+        };
         for number in 0..100 {
             fixture.put(&format!("{number:02}"), 1000).await.unwrap();
         }
@@ -62,30 +68,25 @@ impl Fixture {
             .unwrap()
     }
 
-    async fn set_heap(&self, percent: usize) {
+    /// Measures a heap of this size, but lets no job proceed.
+    fn measure(&mut self, percent: usize) {
         self.heap.store(MEMORY_BYTES * percent / 100, Ordering::Relaxed);
-        self.cache.measure_heap();
-        self.cache.evict_until_there_is_room().await;
-        self.cache.restore_what_fits().await;
+        self.governor.step();
     }
 
-    /// Returns whether an ordinary and an essential write are still accepted.
-    fn accepted(&self) -> [bool; 2] {
-        let growth = |is_essential| Growth {
-            namespace: "",
-            is_create: true,
+    async fn set_heap(&mut self, percent: usize) {
+        self.measure(percent);
+        self.governor.settle().await;
+    }
+
+    fn check_growth(&self, namespace: &str) -> Result<(), StoreError> {
+        let growth = Growth {
+            namespace,
             stored_bytes: 100,
-            is_essential,
+            cached_bytes: 100,
+            purpose: Purpose::Growth,
         };
-        [false, true].map(|is_essential| self.cache.check_growth(&self.things, growth(is_essential)).is_ok())
-    }
-
-    /// Measures a heap of this size, and returns whether the front-end is closed afterwards.
-    fn closes_at(&self, percent: usize, request_percent: usize) -> bool {
-        self.heap.store(MEMORY_BYTES * percent / 100, Ordering::Relaxed);
-        self.cache.measure_heap();
-        self.cache.close_if_exhausted(MEMORY_BYTES * request_percent / 100);
-        self.cache.is_closed()
+        self.cache.check_growth(&self.things, growth)
     }
 
     async fn put_many(&self, numbers: std::ops::Range<usize>) {
@@ -161,10 +162,11 @@ async fn a_watcher_of_a_label_sees_no_other_objects() {
     assert_eq!(next_events(&mut watcher).await.lines().count(), 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_resource_leaves_and_returns_by_the_size_of_the_heap() {
-    let fixture = Fixture::new(CachePolicy::IfRoom(Evictable::Bodies)).await;
+    let mut fixture = Fixture::new(CachePolicy::IfRoom(Evictable::Bodies)).await;
     for (percent, is_evicted) in [(55, false), (60, true), (50, true), (40, false)] {
+        tokio::time::advance(Duration::from_secs(10)).await;
         fixture.set_heap(percent).await;
         assert_eq!(fixture.things.is_evicted(), is_evicted, "at {percent} %");
         assert!(
@@ -180,95 +182,51 @@ async fn a_resource_leaves_and_returns_by_the_size_of_the_heap() {
 }
 
 #[tokio::test]
-async fn an_eviction_waits_for_a_list_even_if_writes_are_refused() {
-    let fixture = Fixture::new(CachePolicy::IfRoom(Evictable::Bodies)).await;
+async fn a_write_that_outruns_the_eviction_may_be_retried() {
+    let mut fixture = Fixture::new(CachePolicy::IfRoom(Evictable::Bodies)).await;
     let list = fixture.things.pin(&fixture.things.view().unwrap().snapshot());
-    fixture.set_heap(71).await;
+    fixture.put("large", MEMORY_BYTES / 2).await.unwrap();
+    fixture.measure(65);
+    fixture.put("more", MEMORY_BYTES / 20).await.unwrap();
     assert!(fixture.things.awaits_eviction() && !fixture.things.is_evicted());
-    assert_eq!(fixture.accepted(), [false, true]);
+    assert_matches!(fixture.check_growth(""), Err(StoreError::HeapFull(_)));
 
     drop(list);
-    assert_eq!(fixture.accepted(), [true, true]);
-    fixture.set_heap(71).await;
+    fixture.set_heap(70).await;
     assert!(fixture.things.is_evicted());
-}
-
-#[tokio::test]
-async fn writes_are_refused_by_the_size_of_the_heap_and_not_by_estimates() {
-    for policy in [CachePolicy::Always, CachePolicy::IfRoom(Evictable::Bodies)] {
-        let fixture = Fixture::new(policy).await;
-        fixture.put("large", MEMORY_BYTES).await.unwrap();
-        fixture.put_many(100..3000).await;
-        for (percent, accepted) in [(61, [true, true]), (63, [false, true]), (85, [false, true]), (61, [true, true])] {
-            fixture.set_heap(percent).await;
-            assert_eq!(fixture.accepted(), accepted, "at {percent} %");
-        }
-    }
-}
-
-#[tokio::test]
-async fn only_objects_use_up_the_reserve() {
-    let fixture = Fixture::new(CachePolicy::Always).await;
-    fixture.put("large", MEMORY_BYTES / 2).await.unwrap();
-    let growth = Growth {
-        namespace: "small",
-        is_create: true,
-        stored_bytes: 100,
-        is_essential: false,
-    };
-    let check_at = async |percent| {
-        fixture.set_heap(percent).await;
-        fixture.cache.check_growth(&fixture.things, growth)
-    };
-    assert_eq!([check_at(55).await, check_at(80).await], [Ok(()), Ok(())]);
-    assert_matches!(check_at(85).await, Err(StoreError::HeapFull(_)));
-
-    fixture.put("more", MEMORY_BYTES / 10).await.unwrap();
-    assert_matches!(check_at(80).await, Err(StoreError::NoMemory(_)));
-    assert_eq!(check_at(70).await, Ok(()));
-}
-
-#[tokio::test]
-async fn a_write_that_outruns_the_eviction_may_be_retried() {
-    let fixture = Fixture::new(CachePolicy::IfRoom(Evictable::Bodies)).await;
+    assert_matches!(fixture.check_growth(""), Err(StoreError::Refused(_)));
     fixture.set_heap(50).await;
-    fixture.put("large", MEMORY_BYTES / 2).await.unwrap();
-    fixture.heap.store(MEMORY_BYTES * 80 / 100, Ordering::Relaxed);
-    fixture.cache.measure_heap();
-
-    let growth = Growth {
-        namespace: "",
-        is_create: true,
-        stored_bytes: 100,
-        is_essential: false,
-    };
-    assert_matches!(fixture.cache.check_growth(&fixture.things, growth), Err(StoreError::HeapFull(_)));
-
-    fixture.cache.evict_until_there_is_room().await;
-    fixture.set_heap(50).await;
-    assert_eq!(fixture.cache.check_growth(&fixture.things, growth), Ok(()));
-}
-
-#[tokio::test]
-async fn the_largest_is_refused_even_if_it_takes_many_times_its_estimate() {
-    let fixture = Fixture::new(CachePolicy::Always).await;
-    fixture.set_heap(63).await;
-    assert_eq!(fixture.accepted(), [false, true]);
+    assert_eq!(fixture.check_growth(""), Ok(()));
 }
 
 #[tokio::test]
 async fn growth_counts_before_the_heap_is_measured_again() {
-    let fixture = Fixture::new(CachePolicy::Always).await;
-    fixture.set_heap(50).await;
+    let mut fixture = Fixture::new(CachePolicy::Always).await;
+    fixture.measure(50);
     fixture.put("large", MEMORY_BYTES / 6).await.unwrap();
-    assert_eq!(fixture.accepted(), [false, true]);
+    assert_matches!(fixture.check_growth(""), Err(StoreError::Refused(_)));
+    assert_eq!(fixture.check_growth("other"), Ok(()));
+}
+
+#[tokio::test]
+async fn a_heap_that_requests_fill_gives_429_and_one_that_data_fills_507() {
+    let mut fixture = Fixture::new(CachePolicy::Always).await;
+    fixture.measure(50);
+    fixture.measure(80);
+    assert_eq!(fixture.check_growth("a"), Ok(()));
+    fixture.measure(85);
+    assert_matches!(fixture.check_growth("a"), Err(StoreError::HeapFull(_)));
+
+    fixture.put("large", MEMORY_BYTES / 4).await.unwrap();
+    fixture.measure(85);
+    assert_matches!(fixture.check_growth("a"), Err(StoreError::Refused(_) | StoreError::NoMemory(_)));
 }
 
 #[tokio::test]
 async fn a_resource_that_can_leave_entirely_is_never_refused() {
-    let fixture = Fixture::new(CachePolicy::IfRoom(Evictable::Everything)).await;
+    let mut fixture = Fixture::new(CachePolicy::IfRoom(Evictable::Everything)).await;
     fixture.set_heap(90).await;
-    assert_eq!(fixture.accepted(), [true, true]);
+    assert!(fixture.cache.has_ample_room(&fixture.things, MEMORY_BYTES));
     fixture.put("more", 0).await.unwrap();
     assert_eq!(fixture.things.cached_bytes(), 0);
     assert_eq!(fixture.things.count(Namespaces::All).await, Ok(101));
@@ -277,83 +235,29 @@ async fn a_resource_that_can_leave_entirely_is_never_refused() {
 #[tokio::test(start_paused = true)]
 async fn a_front_end_closes_only_if_eviction_cannot_help_and_opens_with_a_margin() {
     for policy in [CachePolicy::Always, CachePolicy::IfRoom(Evictable::Bodies)] {
-        let fixture = Fixture::new(policy).await;
-        assert!(!fixture.closes_at(50, 0));
-        fixture.put_many(100..3000).await;
+        let mut fixture = Fixture::new(policy).await;
+        fixture.measure(50);
+        fixture.put_many(100..5000).await;
         let mut watcher = fixture.watch(None).await;
         let list = fixture.things.pin(&fixture.things.view().unwrap().snapshot());
 
-        if policy != CachePolicy::Always {
-            assert!(!fixture.closes_at(90, 0));
-            fixture.cache.evict_until_there_is_room().await;
-        }
-        assert!(fixture.closes_at(90, 0));
-
+        fixture.measure(90);
+        assert_eq!(fixture.cache.is_closed(), policy == CachePolicy::Always);
+        fixture.set_heap(90).await;
         assert!(fixture.things.view().is_err() && fixture.things.cached_bytes() == 0);
         assert!(list.abort().is_pending());
         assert_matches!(watcher.chunk(&JsonLines, ChunkLimits::default()).await, Err(WatchError::Closed));
-        assert_eq!(fixture.things.count(Namespaces::All).await, Ok(3000));
+        assert_eq!(fixture.things.count(Namespaces::All).await, Ok(5000));
 
-        let opens_at = |percent| {
-            fixture.heap.store(MEMORY_BYTES * percent / 100, Ordering::Relaxed);
-            fixture.cache.open_if_room(fixture.cache.unload_count());
+        let opens_at = async |fixture: &mut Fixture, percent| {
+            let _ = tokio::time::timeout(Duration::from_secs(10), fixture.set_heap(percent)).await;
             !fixture.cache.is_closed()
         };
-        assert!(!opens_at(10));
-        assert_eq!(fixture.accepted(), [false, true]);
+        assert!(!opens_at(&mut fixture, 10).await);
+        assert_matches!(fixture.check_growth("a"), Err(StoreError::NoMemory(_)));
         fixture.cache.memory_backend().unwrap().reload(&fixture.things);
-        assert_eq!([opens_at(80), opens_at(70)], [false, true]);
+        assert!(!opens_at(&mut fixture, 80).await && opens_at(&mut fixture, 70).await);
         assert_eq!(fixture.cache.check_invariants(), Ok(()));
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn requests_and_brief_peaks_close_nothing_and_pins_go_first() {
-    let fixture = Fixture::new(CachePolicy::Always).await;
-    fixture.put_many(100..2000).await;
-    let list = fixture.things.pin(&fixture.things.view().unwrap().snapshot());
-    fixture.put("00", 0).await.unwrap();
-    assert!(!fixture.closes_at(80, 0) && !list.abort().is_pending());
-
-    assert!(!fixture.closes_at(95, 0) && list.abort().is_pending());
-    fixture.put_many(2000..2500).await;
-    assert!(!fixture.closes_at(95, 0) && fixture.cache.is_about_to_close());
-    tokio::time::advance(Duration::from_secs(60)).await;
-    assert!(!fixture.closes_at(95, 10) && !fixture.closes_at(95, 0));
-    tokio::time::advance(Duration::from_secs(4)).await;
-    assert!(fixture.closes_at(95, 0));
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_front_end_compacts_its_objects_before_it_closes() {
-    let fixture = Fixture::new(CachePolicy::Always).await;
-    fixture.put_many(100..2500).await;
-    fixture.put_many(100..200).await;
-    assert!(!fixture.closes_at(95, 0));
-    tokio::time::advance(Duration::from_secs(4)).await;
-    assert!(!fixture.closes_at(95, 0));
-
-    fixture.cache.compact_what_is_due().await;
-    assert!(fixture.closes_at(95, 0));
-}
-
-#[tokio::test(start_paused = true)]
-async fn new_data_closes_a_front_end_at_once_even_if_as_much_has_just_been_deleted() {
-    let fixture = Fixture::new(CachePolicy::Always).await;
-    fixture.put("old", MEMORY_BYTES / 2).await.unwrap();
-    assert!(!fixture.closes_at(60, 0));
-    fixture.delete("old").await;
-    assert!(!fixture.closes_at(75, 0));
-    fixture.put("new", MEMORY_BYTES / 6).await.unwrap();
-    assert!(fixture.closes_at(90, 0));
-}
-
-#[tokio::test(start_paused = true)]
-async fn nothing_is_unloaded_if_objects_are_not_what_fills_the_heap() {
-    let fixture = Fixture::new(CachePolicy::Always).await;
-    for _ in 0..3 {
-        assert!(!fixture.closes_at(95, 0));
-        tokio::time::advance(Duration::from_secs(60)).await;
     }
 }
 
@@ -367,29 +271,20 @@ async fn a_view_keeps_its_objects_through_an_unload() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_compaction_follows_many_deletions_and_goes_unnoticed() {
+async fn a_repacking_waits_for_lists_and_goes_unnoticed() {
     let fixture = Fixture::new(CachePolicy::Always).await;
-    let is_moved = async || {
-        let before = fixture.things.view().unwrap().peek_key("99").unwrap();
-        fixture.cache.compact_what_is_due().await;
-        let after = fixture.things.view().unwrap().peek_key("99").unwrap();
-        assert_eq!((after.json(), after.revision()), (before.json(), before.revision()));
-        !Arc::ptr_eq(&before, &after)
-    };
-    assert!(!is_moved().await);
-
-    for number in 0..50 {
-        fixture.delete(&format!("{number:02}")).await;
-    }
+    let last = || fixture.things.view().unwrap().peek_key("99").unwrap();
+    let before = last();
     let mut watcher = fixture.watch(None).await;
 
     // The copies would take memory beside the objects of the list.
     let list = fixture.things.pin(&fixture.things.view().unwrap().snapshot());
-    let mut compaction = Box::pin(is_moved());
-    assert!(tokio::time::timeout(Duration::from_secs(10), &mut compaction).await.is_err());
+    let mut repacking = Box::pin(fixture.things.repack());
+    assert!(tokio::time::timeout(Duration::from_secs(10), &mut repacking).await.is_err());
     drop(list);
-    assert!(compaction.await);
-    assert!(!is_moved().await);
+    repacking.await;
+    assert_eq!((last().json(), last().revision()), (before.json(), before.revision()));
+    assert!(!Arc::ptr_eq(&before, &last()));
 
     fixture.put("new", 0).await.unwrap();
     assert_eq!(next_events(&mut watcher).await.lines().count(), 1);

@@ -242,7 +242,7 @@ async fn a_resource_that_does_not_fit_is_read_from_the_store_and_returns_once_it
 
         delete_secrets(&cluster, 2..400);
         assert_eq!(loaded_names(&secrets).await, ["000", "001"]);
-        cache.open_if_room(cache.unload_count());
+        kuorum_cache_testing::governor(&cache).settle().await;
         assert!(cache.is_intact());
     }
 }

@@ -165,6 +165,10 @@ impl Deliveries {
         *self.0.cap_bytes.lock() = Some(bytes);
     }
 
+    pub fn stalled_bytes(&self) -> usize {
+        self.0.stats.lock().stalled_bytes
+    }
+
     /// Records the current totals of stalled and aborted responses in the current recorder.
     pub fn record_metrics(&self) {
         let Stats { stalled_bytes, aborted } = *self.0.stats.lock();

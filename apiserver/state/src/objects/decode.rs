@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use kuorum_apiserver_http::audit;
+use kuorum_apiserver_http::body::REQUEST_BYTES_MAX;
 use kuorum_apiserver_http::request::info::group_version;
 use kuorum_apiserver_http::request::negotiate::{Format, join};
 use kuorum_apiserver_http::request::options::FieldValidation;
@@ -233,7 +234,8 @@ fn typed_replacement(
     audit::record_request_object(&value, |value| {
         let mut defaulted = value.clone();
         if let Some(kind) = registry.known_kind(expected.group, expected.version, expected.kind) {
-            kind.default(&mut defaulted);
+            // The write fails if that does not suffice.
+            let _ = kind.default_within(&mut defaulted, REQUEST_BYTES_MAX);
         }
         let mut json = Vec::new();
         codec::encode(&defaulted, expected.schema, &mut json);

@@ -1,95 +1,82 @@
-//! Decides whether a write adds to the data, and whether it may use the reserve. `docs/limits.md` has the rule.
+//! Decides what a write adds to the data, and why. `docs/operations/out-of-memory.md` has the rules.
 
 use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_overload::priority::Priority;
-use kuorum_cache::Growth;
+use kuorum_cache::{Growth, Purpose};
 use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;
 
+use super::transaction::Transaction;
 use super::{CurrentObject, EncodedObject, ObjectStorage, store_error};
 
-/// An update that adds more than this is never essential. It suffices for a Pod's status.
-const ESSENTIAL_BYTES_MAX: usize = 4 << 10;
-/// The resources of heartbeats and of leader elections.
-const HEARTBEATS: [(&str, &str); 2] = [("", "nodes"), ("coordination.k8s.io", "leases")];
-const QUOTAS: (&str, &str) = ("", "resourcequotas");
+/// A write that adds more than this is never upkeep. It suffices for a Pod's status.
+const UPKEEP_BYTES_MAX: usize = 4 << 10;
 
 impl ObjectStorage<'_> {
     /// Fails with 507 if there is no room to replace `old` by `new`, whose stored form is `encoded`.
-    pub fn check_growth(
+    pub async fn claim_room(
         &self,
         old: Option<&CurrentObject>,
         new: &Value,
         encoded: &EncodedObject,
+        transaction: &mut Transaction,
     ) -> Result<(), ApiError> {
         let cache = &self.request.app.cache;
-        if !cache.is_short() {
+        let bytes = encoded.json().len();
+        if let Some(turn) = cache.wait_for_turn(bytes).await {
+            transaction.hold(turn);
+        }
+        if cache.has_ample_room(&self.resource, bytes) || old.is_some_and(|old| self.only_winds_down(old, new)) {
             return Ok(());
         }
 
-        let old_bytes = old.map_or(0, |old| old.object.stored_json_len());
-        let stored_bytes = encoded.json().len().saturating_sub(old_bytes);
-        // JSON that does not grow can still take more memory, as when a Pod shares less with its replicas.
-        if stored_bytes == 0
-            && let Some(old) = old
-            && (self.only_removes_finalizers(old, new) || !self.resource.would_take_more(&old.object, &encoded.pack()))
-        {
-            return Ok(());
-        }
-
-        let is_small = stored_bytes <= ESSENTIAL_BYTES_MAX;
-        let is_essential = is_small && self.is_essential(old, new, stored_bytes);
+        let key = self.key(object_meta(new).name());
+        let stored_bytes = old.map_or(key.len() + bytes, |old| bytes.saturating_sub(old.object.stored_json_len()));
+        let is_upkeep = stored_bytes <= UPKEEP_BYTES_MAX && self.is_upkeep(old.is_some());
         let growth = Growth {
             namespace: self.namespace(),
-            is_create: old.is_none(),
             stored_bytes,
-            is_essential,
+            cached_bytes: self.resource.added_bytes(&key, &encoded.pack()),
+            purpose: if is_upkeep { Purpose::Upkeep } else { Purpose::Growth },
         };
         cache.check_growth(&self.resource, growth).map_err(store_error)
     }
 
-    /// A deletion must be able to finish, even if the object then shares less with its replicas.
-    fn only_removes_finalizers(&self, old: &CurrentObject, new: &Value) -> bool {
+    /// A tenant with the role `edit` can make none of these writes. No create is one, because the control plane also
+    /// creates the Pods of a runaway. The exception is what stops that.
+    fn is_upkeep(&self, is_update: bool) -> bool {
+        let is_quota = (self.stored.descriptor.group, self.stored.descriptor.plural) == ("", "resourcequotas");
+        let is_trusted = self.request.base.priority() > Priority::Workload;
+        is_quota || (is_update && (is_trusted || self.request.info.subresource() == "status"))
+    }
+
+    /// Whether an update does nothing but to lower the replicas, to suspend a workload, or to remove finalizers. It may
+    /// add a manager, and share less with its replicas.
+    fn only_winds_down(&self, old: &CurrentObject, new: &Value) -> bool {
+        let replicas = self.request.kind.replicas_path();
+        let replicas = replicas.map_or("/spec/replicas".to_owned(), |names| format!("/{}", names.join("/")));
+        let count = |object: &Value| object.pointer(&replicas).and_then(Value::as_i64);
+        let is_suspended = |object: &Value| object["spec"]["suspend"].as_bool() == Some(true);
         let finalizers = |object: &Value| object_meta(object).finalizers().iter().count();
+
+        let changed = match &old.value {
+            // Some kinds omit a count of 0.
+            old if count(old).is_some_and(|before| count(new).unwrap_or(0) < before) => &replicas,
+            old if is_suspended(new) && !is_suspended(old) => "/spec/suspend",
+            old if finalizers(new) < finalizers(old) => "/metadata/finalizers",
+            _ => return false,
+        };
         let rest = |object: &Value| {
             let mut rest = object.clone();
-            if let Value::Object(metadata) = &mut rest["metadata"] {
-                metadata.retain(|name, _| !matches!(&**name, "finalizers" | "managedFields" | "resourceVersion"));
+            for pointer in [changed, "/metadata/managedFields", "/metadata/resourceVersion", "/metadata/generation"] {
+                if let Some((parent, name)) = pointer.rsplit_once('/')
+                    && let Some(members) = rest.pointer_mut(parent).and_then(Value::as_object_mut)
+                {
+                    members.remove(name);
+                }
             }
             rest
         };
-        (old.object.deleting() || self.is_trusted())
-            && finalizers(new) < finalizers(&old.value)
-            && rest(new) == rest(&old.value)
+        rest(new) == rest(&old.value)
     }
-
-    /// Whether the user is an administrator, a node or a part of the control plane.
-    fn is_trusted(&self) -> bool {
-        self.request.base.priority() > Priority::Workload
-    }
-
-    /// Whether a small write keeps the cluster running, or helps to end the shortage. A tenant with the role `edit` can
-    /// make none of these, or it could take the reserve step by step.
-    fn is_essential(&self, old: Option<&CurrentObject>, new: &Value, stored_bytes: usize) -> bool {
-        let resource = (self.stored.descriptor.group, self.stored.descriptor.plural);
-        if resource == QUOTAS {
-            return true;
-        }
-        let Some(old) = old else { return false };
-
-        // A controller may have to write the status of a terminating object before it removes its finalizer.
-        let is_terminating = old.object.deleting();
-        if !self.is_trusted() {
-            return is_terminating && self.request.info.subresource() == "status";
-        }
-        is_terminating
-            || stored_bytes == 0
-            || HEARTBEATS.contains(&resource)
-            || (is_stopped(new) && !is_stopped(&old.value))
-    }
-}
-
-/// Custom workloads use the same two fields as the built-in ones.
-fn is_stopped(workload: &Value) -> bool {
-    workload["spec"]["replicas"].as_i64() == Some(0) || workload["spec"]["suspend"].as_bool() == Some(true)
 }

@@ -27,6 +27,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_overload::bodies::Demand;
+use kuorum_apiserver_overload::fair_queue::Permit;
 use kuorum_cache::{Lookup, Object};
 use kuorum_diagnostics::steps::Step;
 use kuorum_schema::request::Limit;
@@ -56,6 +58,7 @@ pub struct Observed<'a> {
     /// Set when an attempt begins.
     epoch: AdmissionEpoch,
     lock: Option<KeyLockGuard>,
+    _memory: Option<Arc<Permit>>,
 }
 
 /// How far [`Observed::object`] can be trusted.
@@ -70,8 +73,15 @@ enum Certainty {
 }
 
 impl<'a> Observed<'a> {
-    /// Starts from the cached object.
-    pub fn cached(objects: &'a ObjectStorage<'a>, namespace: &'a str, name: &'a str) -> Self {
+    /// Starts from the cached object, once there is memory to decode it.
+    pub async fn cached(objects: &'a ObjectStorage<'a>, namespace: &'a str, name: &'a str) -> Result<Self, ApiError> {
+        // A writer that waits must hold neither a version of the object nor its key's lock.
+        let peek = || objects.resource.view().ok()?.peek(namespace, name);
+        let memory = match peek().and_then(|object| Demand::of_stored(&object)) {
+            Some(demand) => Box::pin(objects.request.base.reserve_for_stored(demand)).await?,
+            None => None,
+        };
+
         let cached = objects.resource.look_up(namespace, name);
         let certainty = match &cached {
             Lookup::Unknown => Certainty::Unread,
@@ -79,14 +89,15 @@ impl<'a> Observed<'a> {
             Lookup::Found(_) | Lookup::Absent => Certainty::Unconfirmed,
         };
 
-        Observed {
+        Ok(Observed {
             objects,
             namespaced_name: Some((namespace, name)),
             object: cached.found(),
             certainty,
             epoch: AdmissionEpoch::default(),
             lock: None,
-        }
+            _memory: memory.map(Arc::new),
+        })
     }
 
     /// Starts without reading an object, for a create. Its commit checks that the key is free.
@@ -98,6 +109,7 @@ impl<'a> Observed<'a> {
             certainty: Certainty::Confirmed,
             epoch: AdmissionEpoch::default(),
             lock: None,
+            _memory: None,
         }
     }
 
@@ -151,7 +163,7 @@ impl<'a> Observed<'a> {
         }
         if let Some(lock) = &self.lock {
             // The next writer starts from the cache, so the lock is held until the cache has this write.
-            transaction.hold_lock(lock.clone());
+            transaction.hold(lock.clone());
         }
         transaction
     }

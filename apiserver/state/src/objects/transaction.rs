@@ -14,7 +14,6 @@ use smallvec::SmallVec;
 use super::charge::StatusCharge;
 use super::store_error;
 use crate::app::charges::ChargeQueues;
-use crate::app::key_locks::KeyLockGuard;
 use crate::context::ResourceRequest;
 use crate::loopback::Loopback;
 
@@ -62,7 +61,7 @@ pub struct Transaction {
     /// One reason for each precondition in `txn`.
     reasons: SmallVec<PreconditionReason, 8>,
     charge: Option<Arc<StatusCharge>>,
-    locks: Vec<KeyLockGuard>,
+    held: Vec<Arc<dyn Send + Sync>>,
     waits_for_caches: bool,
     is_create: bool,
 }
@@ -94,9 +93,9 @@ impl Transaction {
         self.charge = Some(Arc::new(charge));
     }
 
-    /// Holds a key lock until the caches reflect the commit.
-    pub fn hold_lock(&mut self, lock: KeyLockGuard) {
-        self.locks.push(lock);
+    /// Holds a lock or a permit until the caches reflect the commit.
+    pub fn hold(&mut self, guard: impl Send + Sync + 'static) {
+        self.held.push(Arc::new(guard));
     }
 
     /// Makes the commit wait, within a bound, until this front-end's caches reflect it.
@@ -139,7 +138,7 @@ impl Transaction {
         deadline: tokio::time::Instant,
         parent: &Span,
     ) -> impl Future<Output = Result<u64, AttemptError>> + use<'a> {
-        let Transaction { txn, reasons, charge, locks, waits_for_caches, .. } = self;
+        let Transaction { txn, reasons, charge, held, waits_for_caches, .. } = self;
         let span = parent.child("Raft commit");
         async move {
             // Another task may commit a charged transaction, so the store's own check does not suffice.
@@ -163,12 +162,12 @@ impl Transaction {
                 cache.wait_for_revision(revision, until).await;
             }
 
-            // The response need not wait for the caches, but the next writer of the object must.
-            if !locks.is_empty() {
+            // The response need not wait for the caches, but the next writer must.
+            if !held.is_empty() {
                 let cache = cache.clone();
                 tokio::spawn(async move {
                     cache.wait_for_revision(revision, deadline).await;
-                    drop(locks);
+                    drop(held);
                 });
             }
             Ok(revision)

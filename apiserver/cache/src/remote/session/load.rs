@@ -1,7 +1,6 @@
 //! Fills the caches that heartbeats and leader elections need, at one revision. No events are applied meanwhile. The
 //! other resources follow in the background, at the start and after a gap in the events alike.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use kuorum_proto::v1;
@@ -11,7 +10,6 @@ use super::listing::{Listing, LoadError, Reader};
 use super::{Session, SessionEnd};
 use crate::inner::CacheInner;
 use crate::policy::CachePolicy;
-use crate::pressure::first_to_unload;
 use crate::remote::position::start_of;
 use crate::remote::read_client::ReadClient;
 use crate::resource::Resource;
@@ -126,8 +124,8 @@ impl Session {
                 Ok(()) => return Ok((resources, listing)),
                 Err(LoadError::Status(status)) => return Err(status.into()),
                 Err(LoadError::TooLarge) => {
-                    first_to_unload(&resources, |resource| listing.bytes_of(resource))
-                        .inspect(|largest| largest.unload());
+                    let size = |resource: &&Resource| resource.weighted_bytes(listing.bytes_of(resource));
+                    resources.iter().max_by_key(size).inspect(|largest| largest.unload());
                 }
             }
         }
@@ -165,7 +163,6 @@ impl Session {
 
 /// Leaves the resources that can be large to background loads, and returns the others.
 fn postpone_large_resources(cache: &CacheInner) -> Vec<Resource> {
-    cache.was_short_before_reload.store(cache.is_short(), Ordering::Relaxed);
     let is_large = |resource: &Resource| resource.policy() != CachePolicy::Always || cache.is_loaded_last(resource);
     let (large, mut small): (Vec<_>, Vec<_>) = cache.resources().into_iter().partition(is_large);
     for resource in large.iter().filter(|resource| resource.contents().is_some()) {
