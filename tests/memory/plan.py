@@ -67,6 +67,7 @@ class Plan:
     populations: list[Population]
     watches: list[Watch]
     steps: list[steps.Step]
+    quota_bytes: int | None = None
 
     def __str__(self) -> str:
         limits = "+".join(map(str, self.limits_mib))
@@ -95,6 +96,9 @@ def draw_plan(seed: int, *, is_quick: bool, limit_mib: int | None) -> Plan:
     # Only controllers finish the deletion of these. A Job's adds the finalizer `orphan` by default.
     has_controllers = rng.random() < 0.6 or bulk.plural in ("namespaces", "persistentvolumeclaims", "jobs")
     history = History(rng, QUICK if is_quick else FULL, limits_mib, populations)
+    if seed % 4 == 2:
+        crowd = history.crowd()
+        return Plan(seed, topology, limits_mib, has_controllers, [], [], [crowd], crowd.quota_bytes)
     drawn = (
         [history.runaway(bulk, has_controllers=has_controllers), *history.aftermath()] if seed % 2 else history.draw()
     )
@@ -193,6 +197,30 @@ class History:
             has_finalizer=kind != EVENTS and self.chance(0.6),
         )
         return steps.Runaway(population, affordable(population, writes), self.chance(0.4), removal)
+
+    def crowd(self) -> steps.Crowd:
+        quota_bytes = self.rng.choice([None, None, self.limit_bytes // 5])
+        namespaces = self.rng.choice([1, 1, 3, 20, 0])
+        # Only a quota stops what can be evicted, and a Pod needs a ServiceAccount in its namespace.
+        kinds = [kind for kind in KINDS if kind != EVENTS and (quota_bytes or not kind.is_evictable)]
+        kind = self.rng.choice([kind for kind in kinds if namespaces or kind != PODS])
+        filler_bytes = self.rng.randint(self.limit_bytes // 4000, min(self.limit_bytes // 500, FILLER_BYTES_MAX))
+        patches = steps.Patches(
+            self.rng.choice(["configmaps", "podtemplates"]),
+            object_bytes=min(self.limit_bytes // 200, 900_000),
+            count=self.rng.choice([20, 60]),
+            webhook_seconds=self.rng.choice([0, 0.05, 0.2]),
+        )
+        return steps.Crowd(
+            shop_percent=self.rng.randint(55, 85),
+            shop_pod_bytes=self.rng.randint(10_000, 30_000),
+            population=Population(kind, filler_bytes, Likeness.UNIQUE),
+            namespaces=namespaces,
+            connections=self.rng.choice([1, 4, 32]),
+            quota_bytes=quota_bytes,
+            leaks_watches=self.chance(0.5),
+            patches=patches if self.chance(0.6) else None,
+        )
 
     def phase(self) -> list[steps.Step]:
         """Usually has a restart, which often meets the data just as the previous phase has left it."""

@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, suppress
 
 from ..support.testbed import Request, until
-from . import runaway, steps
+from . import crowd, runaway, steps
 from .failure import RETRY_SECONDS, TIMEOUT_SECONDS, Failure
 from .formats import COMPACT_JSON
 from .invariants import BYSTANDER, check_bystander, check_whole_or_closed
@@ -16,7 +16,7 @@ from .plan import Plan
 from .pods import STATUS_WRITERS, create_owner
 from .population import Population, Requests, slice_of
 from .reads import PAGE_SIZE, check_contents, check_list, require, with_retries
-from .servers import TENANT, Cluster, FrontEnd
+from .servers import ORDINARY_USERS, TENANT, Cluster, FrontEnd
 from .watches import CheckedWatch
 from .writes import Write, Writer
 
@@ -35,6 +35,7 @@ class Player:
         self.rng = random.Random(plan.seed)
         self.objects_max = 0
         self.runaway: runaway.Accepted | None = None
+        self.replaced_pods = 0
 
     def set_up(self) -> None:
         for front_end in self.cluster.front_ends:
@@ -43,7 +44,7 @@ class Player:
         binding = {
             "metadata": {"name": TENANT},
             "roleRef": {"kind": "ClusterRole", "name": "cluster-admin"},
-            "subjects": [{"kind": "User", "name": TENANT}],
+            "subjects": [{"kind": "User", "name": user} for user in ORDINARY_USERS],
         }
         self.post(Request("POST", f"{RBAC}/clusterrolebindings", binding))
         self.post(Request("POST", CRDS, widget_definition()))
@@ -88,6 +89,8 @@ class Player:
             case steps.Runaway():
                 restart = steps.Restart(0, signal.SIGKILL)
                 self.runaway = runaway.play(step, self.writer, lambda: self.restart(self.cluster.writer, restart))
+            case steps.Crowd():
+                self.replaced_pods = crowd.play(step, self.cluster, self.rng)
             case steps.Readers():
                 self.read_while_updating(self.models[step.population], step)
             case steps.Create():

@@ -18,8 +18,11 @@ from .failure import TIMEOUT_SECONDS, Failure
 from .plan import Plan, Topology
 
 ADMINISTRATOR = "administrator"
-# This user may do anything too, but the server takes it for an ordinary one.
+# These users may do anything too, but the server takes them for ordinary ones.
 TENANT = "tenant"
+OPERATOR = "operator"
+LEAKER = "leaker"
+ORDINARY_USERS = (TENANT, OPERATOR, LEAKER)
 UNLOADED_METRIC = re.compile(r"^kuorum_unloaded_resource\{.*\} 1", re.MULTILINE)
 # The message for an evicted resource has the same beginning.
 UNLOADED_MESSAGE = "a resource does not fit into memory; it is unloaded"
@@ -119,9 +122,10 @@ def start_cluster(plan: Plan, kuorum: Path, directory: Path, cgroups: list[Cgrou
     with ExitStack() as stack:
         if plan.topology == Topology.STANDALONE:
             # It syncs, because the pages that it has yet to write count towards its limit.
-            role = ["standalone", f"--pki-dir={pki}", *member_flags(directory, "https", base_port)]
+            role = ["standalone", f"--pki-dir={pki}", *member_flags(plan, directory, "https", base_port)]
         else:
-            member = [str(kuorum), "storage", "--unsafe-no-fsync=true", *member_flags(directory, "http", base_port)]
+            flags = member_flags(plan, directory, "http", base_port)
+            member = [str(kuorum), "storage", "--unsafe-no-fsync=true", *flags]
             cluster.members.append(Server(member, directory / "member.log"))
             stack.callback(cluster.members[0].close)
             role = ["apiserver", f"--storage-servers=http://127.0.0.1:{base_port + 100}", *certificate_flags(pki)]
@@ -134,9 +138,10 @@ def start_cluster(plan: Plan, kuorum: Path, directory: Path, cgroups: list[Cgrou
         yield cluster
 
 
-def member_flags(directory: Path, scheme: str, base_port: int) -> list[str]:
+def member_flags(plan: Plan, directory: Path, scheme: str, base_port: int) -> list[str]:
     return [
         f"--data-dir={directory / 'data'}",
+        *([f"--quota-backend-bytes={plan.quota_bytes}"] if plan.quota_bytes else []),
         f"--listen-client-urls={scheme}://127.0.0.1:{base_port + 100}",
         f"--listen-peer-urls={scheme}://127.0.0.1:{base_port + 200}",
     ]
@@ -152,7 +157,8 @@ def certificate_flags(pki: Path) -> list[str]:
 
 def front_end_flags(plan: Plan, directory: Path) -> list[str]:
     tokens = directory / "tokens.csv"
-    tokens.write_text(f'{ADMINISTRATOR},{ADMINISTRATOR},1,"system:masters"\n{TENANT},{TENANT},2\n')
+    users = "".join(f"{user},{user},{user}\n" for user in ORDINARY_USERS)
+    tokens.write_text(f'{ADMINISTRATOR},{ADMINISTRATOR},1,"system:masters"\n{users}')
     return [
         *apiserver_flags(directory / "pki/sa.key", public_key=directory / "pki/sa.pub"),
         f"--token-auth-file={tokens}",

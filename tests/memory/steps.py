@@ -42,6 +42,45 @@ class Runaway:
 
 
 @dataclass(frozen=True)
+class Patches:
+    """Small patches of a few large objects, all at once."""
+
+    plural: str
+    object_bytes: int
+    count: int
+    webhook_seconds: float
+
+    def __str__(self) -> str:
+        return f"{self.count} patches of {self.plural} of {self.object_bytes} B behind {self.webhook_seconds} s"
+
+
+@dataclass(frozen=True)
+class Crowd:
+    """The largest namespace replaces its Pods, while a runaway takes the rest of the room."""
+
+    shop_percent: int
+    shop_pod_bytes: int
+    population: Population
+    # The runaway writes to so many namespaces. With 0, it creates one for each object.
+    namespaces: int
+    connections: int
+    # The store's, if that is to run out before the memory.
+    quota_bytes: int | None
+    leaks_watches: bool
+    patches: Patches | None
+
+    def __str__(self) -> str:
+        room = f"a quota of {self.quota_bytes} B" if self.quota_bytes else "the memory"
+        parts = [
+            f"churn in {self.shop_percent} % of {room}",
+            f"run away with {self.population} in {self.namespaces or 'new'} namespaces, {self.connections} at once",
+            "leak watches" * self.leaks_watches,
+            str(self.patches or ""),
+        ]
+        return ", ".join(filter(None, parts))
+
+
+@dataclass(frozen=True)
 class Readers:
     """Some clients list as fast as they can, and others read nothing, while the objects are updated."""
 
@@ -160,6 +199,7 @@ class Verify:
 
 Step = (
     Runaway
+    | Crowd
     | Readers
     | Create
     | Grow

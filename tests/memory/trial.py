@@ -79,5 +79,7 @@ def summary(player: Player) -> str:
     parts = [f"{player.objects_max} objects", f"peak {'+'.join(peaks)} %", f"{player.writer.refusals} refusals"]
     if runaway := player.runaway:
         parts.insert(0, f"runaway of {len(runaway.numbers)} {runaway.population} in {runaway.json_bytes / 1e6:.0f} MB")
+    if player.replaced_pods:
+        parts = [str(player.plan.steps[0]), f"{player.replaced_pods} Pods replaced", parts[1]]
     parts += [f"{front_end.name} has closed" for front_end in front_ends if front_end.has_ever_closed()]
     return ", ".join(parts)
