@@ -34,10 +34,7 @@ fn apply_limit(app: &App) {
     if let Some(limit_member) = app.config.observability.process.limit_member {
         limit_member(limit.bytes);
     }
-
-    let shares = shares(limit, &app.config);
-    app.set_memory(shares);
-    kuorum_cache::limit_encodings(shares.transient());
+    app.set_memory(shares(limit, &app.config));
 }
 
 /// Keeps the front-end within its limit.
@@ -51,6 +48,7 @@ pub async fn govern(app: Arc<App>) {
         }
 
         let pause = governor.step();
+        kuorum_cache::limit_encodings(governor.encodings_bytes());
         if let Some(purge_above) = app.config.observability.process.purge_above {
             purge_above(app.cache.memory_shares().heap_for_eviction());
         }

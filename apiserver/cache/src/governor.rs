@@ -11,7 +11,6 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::cache::Cache;
 use crate::inner::CacheInner;
 use crate::memory::policy::{Action, Held, Job, Policy, Readings};
-use crate::object::suspend_encodings;
 use crate::resource::Resource;
 
 /// Between two attempts to open a closed front-end.
@@ -82,6 +81,15 @@ impl<F: FrontEnd> Governor<F> {
         decision.pause
     }
 
+    /// Returns the memory for cached protobuf and conversions, which all caches of the process share.
+    pub fn encodings_bytes(&self) -> usize {
+        if self.policy.are_encodings_suspended {
+            0
+        } else {
+            self.cache.context.memory.shares().transient()
+        }
+    }
+
     /// Lets the running job proceed until it ends, or for at most `pause`.
     pub async fn work(&mut self, pause: Duration) {
         let Some((_, job)) = &mut self.job else { return sleep(pause).await };
@@ -108,19 +116,14 @@ impl<F: FrontEnd> Governor<F> {
                     resource.shared.hub.release_compacted(u64::MAX);
                 }
             }
-            Action::SuspendEncodings => {
+            Action::DropEncodings => {
                 tracing::info!("memory is short; dropping cached protobuf and conversions");
-                suspend_encodings(true);
                 for resource in resources {
                     resource
                         .shared
                         .freed_bytes
                         .fetch_add(resource.cached_bytes(), Ordering::Relaxed);
                 }
-            }
-            Action::ResumeEncodings => {
-                tracing::info!("memory is no longer short; caching protobuf and conversions again");
-                suspend_encodings(false);
             }
             Action::Disconnect => self.front_end.disconnect_above(context.memory.shares().client()),
             Action::AbortResponses => context.pins.abort_all(),

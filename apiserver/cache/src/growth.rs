@@ -9,6 +9,9 @@ use crate::memory::level::{Class, Level, Treatment};
 use crate::memory::reserve::{Occupant, Purpose, Refusal};
 use crate::resource::Resource;
 
+/// A put of this size, such as a Lease's, is left to the store, because a prefix's quota has further room for updates.
+const SMALL_PUT_BYTES: usize = 4 << 10;
+
 /// What a write adds to the data.
 #[derive(Clone, Copy, Debug)]
 pub struct Growth<'a> {
@@ -23,7 +26,15 @@ pub struct Growth<'a> {
 impl Cache {
     /// Waits until a put of `bytes` fits into the store's quota beside those in flight. The result, which only a put that
     /// is large for that quota gets, must be kept until the cache has the write.
-    pub async fn wait_for_turn(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+    ///
+    /// # Errors
+    /// [`StoreError::Refused`] if it does not fit alone. It would raise `NOSPACE`, even if it replaces as much.
+    pub async fn wait_for_turn(
+        &self,
+        resource: &Resource,
+        namespace: &str,
+        bytes: usize,
+    ) -> Result<Option<OwnedSemaphorePermit>, StoreError> {
         let context = &self.inner.context;
         let needed = || context.memory.ledgers.lock().quota.room().turns_for(bytes);
         // The writes ahead leave less room, of which this one is then a larger part.
@@ -34,7 +45,14 @@ impl Cache {
             drop(turn);
             turn = context.turns.0.clone().acquire_many_owned(turns).await.ok();
         }
-        turn
+
+        if turn.is_some() && bytes > SMALL_PUT_BYTES {
+            let quota = &mut context.memory.ledgers.lock().quota;
+            if (1..bytes + SMALL_PUT_BYTES).contains(&quota.room().free) {
+                return Err(StoreError::Refused(quota.refuse(Occupant::name(&resource.spec().prefix, namespace), 0)));
+            }
+        }
+        Ok(turn)
     }
 
     /// Whether an object of `bytes` needs no [`Cache::check_growth`].
@@ -64,7 +82,9 @@ impl Cache {
             Class::Ordinary
         };
         match self.memory_level().treatment(class) {
-            Treatment::SendAway if stored_bytes > 0 => return Err(StoreError::NoMemory(prefix.clone())),
+            Treatment::SendAway if stored_bytes > 0 && purpose != Purpose::Shrinking => {
+                return Err(StoreError::NoMemory(prefix.clone()));
+            }
             Treatment::SendAway => return Ok(()),
             _ if stored_bytes == 0 && cached_bytes == 0 => return Ok(()),
             // No account would learn of this write.

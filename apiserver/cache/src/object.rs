@@ -16,7 +16,7 @@ mod variant;
 use std::borrow::Cow;
 use std::fmt;
 use std::num::NonZero;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::AtomicU32;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
@@ -346,11 +346,6 @@ impl Object {
 pub fn limit_encodings(bytes: usize) {
     message::BUDGET.cap(bytes);
     variant::BUDGET.cap(bytes / 2);
-}
-
-/// Stops or resumes the caching of further messages and variants in this process.
-pub(crate) fn suspend_encodings(is_suspended: bool) {
-    budget::IS_SUSPENDED.store(is_suspended, Ordering::Relaxed);
 }
 
 /// Joins the parts of a stored value around a resourceVersion. Also returns the length without the newline.

@@ -103,10 +103,11 @@ impl Demand {
 }
 
 /// Estimates the memory that a request takes: some copies of its body, and a node for each item. An item ends with a
-/// comma or a newline in text, and begins with a small length in protobuf, or is an empty map in CBOR.
+/// comma or a newline in text, and begins with a small length in protobuf, or is an empty map in CBOR. An object counts
+/// twice, for its defaults and errors.
 fn decoded_bytes(body: &[u8]) -> usize {
     // Sums of bytes without branches become vector instructions.
-    let is_item = |byte: &u8| u8::from((*byte == b',') | (*byte < 0x20) | (*byte == 0xa0));
+    let is_item = |byte: &u8| u8::from((*byte == b',') | (*byte == b'{') | (*byte < 0x20) | (*byte == 0xa0));
     let items: usize = body
         .chunks(128)
         .map(|chunk| usize::from(chunk.iter().map(is_item).sum::<u8>()))

@@ -181,6 +181,9 @@ impl DeleteAttempt<'_> {
         if self.options.dry_run || self.objects.is_unchanged(encoded, &self.current.object) {
             return self.confirmed_revision().await;
         }
+        self.objects
+            .claim_room_for_mark(self.current, encoded, &mut transaction)
+            .await?;
         transaction.add(PreconditionReason::Object, self.objects.put(self.key(), encoded));
         transaction.commit(self.objects.request).await
     }

@@ -184,6 +184,36 @@ async fn the_namespace_that_fills_the_store_is_refused_and_a_larger_one_is_not()
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_put_that_would_raise_the_alarm_is_refused_even_if_it_adds_nothing() {
+    let cluster = Crowded::start().await;
+    cluster.set_quota(Room { free: 100_000, reserve: 2_000_000 });
+    let path = format!("{SHOP}/pods/p0");
+    let rewrite = json!({"metadata": {"annotations": {"b": "y".repeat(200_000)}}});
+    cluster.server.patch(&path, MERGE, &rewrite).await.is(507);
+    cluster.server.delete(&path).await.is(507);
+    cluster.server.delete(&format!("{DEPLOYMENTS}/d")).await.is(200);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_tenant_cannot_take_the_reserve_along_with_fewer_replicas() {
+    let cluster = Crowded::start().await;
+    for round in 0.. {
+        cluster.set_quota(Room { free: 30_000 - 3000 * round, reserve: 2_000_000 });
+        let path = format!("{DEPLOYMENTS}/d");
+        let mut managers = cluster.server.get(&path).await.json()["metadata"]["managedFields"].clone();
+        let fields = json!({"f:metadata": {"f:labels": {(format!("f:{round:03000}")): {}}}});
+        let manager = json!({"manager": round.to_string(), "operation": "Apply", "apiVersion": "apps/v1", "fieldsType": "FieldsV1", "fieldsV1": fields});
+        managers.as_array_mut().unwrap().push(manager);
+
+        let fewer = json!({"metadata": {"managedFields": managers}, "spec": {"replicas": 100 - round}});
+        if cluster.as_tenant("PATCH", &path, &fewer).await.code == 507 {
+            break;
+        }
+        assert!(round < 9, "the room is gone");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn leaked_namespaces_are_refused_together() {
     let cluster = Crowded::start().await;
     cluster.set_quota(Room { free: 1_500_000, reserve: 2_000_000 });

@@ -69,9 +69,8 @@ pub(crate) enum Action {
     /// Drops the validators of idle CRDs.
     ReleaseSchemas,
     ReleaseEventIndexes,
-    /// Stops caching protobuf and conversions, and makes all resources due for the repacking that drops them.
-    SuspendEncodings,
-    ResumeEncodings,
+    /// Makes all resources due for the repacking that drops their cached protobuf and conversions.
+    DropEncodings,
     /// Closes the connections of the users that have more than their share.
     Disconnect,
     /// Aborts the responses that hold old versions.
@@ -106,7 +105,8 @@ pub(crate) struct Decision {
 pub(crate) struct Policy {
     data: Data,
     room: Room,
-    are_encodings_suspended: bool,
+    /// Whether objects must not cache their protobuf and conversions.
+    pub are_encodings_suspended: bool,
     /// When schemas were last released, and the smallest heap since.
     last_release: Option<(Duration, usize)>,
     last_restore: Duration,
@@ -150,10 +150,9 @@ impl Policy {
         let is_evicting = readings.next_to_evict().is_some() || matches!(readings.running, Some(Job::Evict(_)));
         if !self.are_encodings_suspended && readings.is_tight() && !is_evicting {
             self.are_encodings_suspended = true;
-            actions.push(Action::SuspendEncodings);
-        } else if self.are_encodings_suspended && heap < shares.heap_for_return() && !readings.has_absent {
+            actions.push(Action::DropEncodings);
+        } else if heap < shares.heap_for_return() && !readings.has_absent {
             self.are_encodings_suspended = false;
-            actions.push(Action::ResumeEncodings);
         }
 
         actions.extend((readings.settled() > shares.heap_when_overfull()).then_some(Action::Disconnect));

@@ -10,8 +10,9 @@ use std::fmt;
 /// The account of this resource also has the contents of the namespaces that are created during a shortage. Otherwise
 /// each of them would bring an account of its own.
 pub(crate) const NAMESPACES: &str = "/registry/core/namespaces/";
-/// With upkeep, an account may have grown by this many times what is left.
-const UPKEEP_FACTOR: u128 = 8;
+/// With upkeep, or in order to shrink, an account may have grown by this many times what is left.
+const UPKEEP_FACTOR: u128 = 4;
+const SHRINKING_FACTOR: u128 = 32;
 /// A shortage ends when this many reserves are free. Until then, a namespace may take back what it has given up.
 const RESERVES_AT_END: usize = 2;
 /// An account that has grown by less than this part of the fastest is refused because of the others.
@@ -34,6 +35,8 @@ pub enum Purpose {
     Growth,
     /// It records the state of what exists, as a kubelet or a controller does.
     Upkeep,
+    /// It can make its namespace shrink, as a deletion timestamp or a smaller number of replicas does.
+    Shrinking,
 }
 
 /// What is left of a [`Limit`].
@@ -63,6 +66,7 @@ impl Room {
         let allowance = || match purpose {
             Purpose::Growth => left * left / self.reserve as u128,
             Purpose::Upkeep => left * UPKEEP_FACTOR,
+            Purpose::Shrinking => left * SHRINKING_FACTOR,
         };
         self.is_ample(bytes) || bytes.saturating_add_signed(grown) as u128 <= allowance()
     }

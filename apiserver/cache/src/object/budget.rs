@@ -1,9 +1,6 @@
 //! Limits the memory of the encodings that are cached beside objects.
 
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-
-/// Set while memory is short. No budget then grants a reservation.
-pub(super) static IS_SUSPENDED: AtomicBool = AtomicBool::new(false);
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// A number of bytes for the whole process.
 pub(super) struct Budget {
@@ -38,10 +35,6 @@ impl Budget {
 
     /// Returns `None` if fewer bytes are left.
     pub fn reserve(&'static self, bytes: usize) -> Option<Reservation> {
-        if IS_SUSPENDED.load(Ordering::Relaxed) {
-            return None;
-        }
-
         let limit = self.limit.load(Ordering::Relaxed).min(self.cap.load(Ordering::Relaxed));
         let add = |used: usize| Some(used + bytes).filter(|total| *total <= limit);
         self.used.try_update(Ordering::Relaxed, Ordering::Relaxed, add).ok()?;

@@ -11,6 +11,7 @@ use super::{CurrentObject, EncodedObject, ObjectStorage, store_error};
 
 /// A write that adds more than this is never upkeep. It suffices for a Pod's status.
 const UPKEEP_BYTES_MAX: usize = 4 << 10;
+const QUOTAS: (&str, &str) = ("", "resourcequotas");
 
 impl ObjectStorage<'_> {
     /// Fails with 507 if there is no room to replace `old` by `new`, whose stored form is `encoded`.
@@ -21,62 +22,109 @@ impl ObjectStorage<'_> {
         encoded: &EncodedObject,
         transaction: &mut Transaction,
     ) -> Result<(), ApiError> {
-        let cache = &self.request.app.cache;
-        let bytes = encoded.json().len();
-        if let Some(turn) = cache.wait_for_turn(bytes).await {
-            transaction.hold(turn);
-        }
-        if cache.has_ample_room(&self.resource, bytes) || old.is_some_and(|old| self.only_winds_down(old, new)) {
+        if self.has_ample_room(self.namespace(), encoded, transaction).await? {
             return Ok(());
         }
 
         let key = self.key(object_meta(new).name());
-        let stored_bytes = old.map_or(key.len() + bytes, |old| bytes.saturating_sub(old.object.stored_json_len()));
-        let is_upkeep = stored_bytes <= UPKEEP_BYTES_MAX && self.is_upkeep(old.is_some());
-        let growth = Growth {
+        let stored_bytes = old.map_or(key.len() + encoded.json().len(), |old| encoded.bytes_beyond(old));
+        let is_trusted = self.request.base.priority() > Priority::Workload;
+        let purpose = match old {
+            _ if stored_bytes > UPKEEP_BYTES_MAX => Purpose::Growth,
+            Some(old) if only_adjusts(&old.value, new) => {
+                // A client can send any `managedFields` along, so only a trusted one may add bytes without a bound.
+                if is_trusted || stored_bytes == 0 {
+                    return Ok(());
+                }
+                Purpose::Shrinking
+            }
+            // A tenant with the role `edit` can write neither a status nor a quota.
+            Some(_) if is_trusted || self.request.info.subresource() == "status" => Purpose::Upkeep,
+            // The control plane also creates the Pods of a runaway, so the only such create is the one that stops it.
+            _ if (self.stored.descriptor.group, self.stored.descriptor.plural) == QUOTAS => Purpose::Upkeep,
+            _ => Purpose::Growth,
+        };
+        let cached_bytes = self.resource.added_bytes(&key, &encoded.pack());
+        self.check(Growth {
             namespace: self.namespace(),
             stored_bytes,
-            cached_bytes: self.resource.added_bytes(&key, &encoded.pack()),
-            purpose: if is_upkeep { Purpose::Upkeep } else { Purpose::Growth },
-        };
-        cache.check_growth(&self.resource, growth).map_err(store_error)
+            cached_bytes,
+            purpose,
+        })
     }
 
-    /// A tenant with the role `edit` can make none of these writes. No create is one, because the control plane also
-    /// creates the Pods of a runaway. The exception is what stops that.
-    fn is_upkeep(&self, is_update: bool) -> bool {
-        let is_quota = (self.stored.descriptor.group, self.stored.descriptor.plural) == ("", "resourcequotas");
-        let is_trusted = self.request.base.priority() > Priority::Workload;
-        is_quota || (is_update && (is_trusted || self.request.info.subresource() == "status"))
+    /// Like [`Self::claim_room`], for the mark of a deletion. Memory has room for those beyond the reserve.
+    pub async fn claim_room_for_mark(
+        &self,
+        old: &CurrentObject,
+        marked: &EncodedObject,
+        transaction: &mut Transaction,
+    ) -> Result<(), ApiError> {
+        let namespace = old.object.namespace();
+        if self.has_ample_room(namespace, marked, transaction).await? {
+            return Ok(());
+        }
+        self.check(Growth {
+            namespace,
+            stored_bytes: marked.bytes_beyond(old),
+            cached_bytes: 0,
+            purpose: Purpose::Shrinking,
+        })
     }
 
-    /// Whether an update does nothing but to lower the replicas, to suspend a workload, or to remove finalizers. It may
-    /// add a manager, and share less with its replicas.
-    fn only_winds_down(&self, old: &CurrentObject, new: &Value) -> bool {
-        let replicas = self.request.kind.replicas_path();
-        let replicas = replicas.map_or("/spec/replicas".to_owned(), |names| format!("/{}", names.join("/")));
-        let count = |object: &Value| object.pointer(&replicas).and_then(Value::as_i64);
-        let is_suspended = |object: &Value| object["spec"]["suspend"].as_bool() == Some(true);
-        let finalizers = |object: &Value| object_meta(object).finalizers().iter().count();
+    async fn has_ample_room(
+        &self,
+        namespace: &str,
+        encoded: &EncodedObject,
+        transaction: &mut Transaction,
+    ) -> Result<bool, ApiError> {
+        let (cache, bytes) = (&self.request.app.cache, encoded.json().len());
+        if let Some(turn) = cache
+            .wait_for_turn(&self.resource, namespace, bytes)
+            .await
+            .map_err(store_error)?
+        {
+            transaction.hold(turn);
+        }
+        Ok(cache.has_ample_room(&self.resource, bytes))
+    }
 
-        let changed = match &old.value {
-            // Some kinds omit a count of 0.
-            old if count(old).is_some_and(|before| count(new).unwrap_or(0) < before) => &replicas,
-            old if is_suspended(new) && !is_suspended(old) => "/spec/suspend",
-            old if finalizers(new) < finalizers(old) => "/metadata/finalizers",
-            _ => return false,
-        };
-        let rest = |object: &Value| {
-            let mut rest = object.clone();
-            for pointer in [changed, "/metadata/managedFields", "/metadata/resourceVersion", "/metadata/generation"] {
-                if let Some((parent, name)) = pointer.rsplit_once('/')
-                    && let Some(members) = rest.pointer_mut(parent).and_then(Value::as_object_mut)
-                {
-                    members.remove(name);
-                }
-            }
-            rest
-        };
-        rest(new) == rest(&old.value)
+    fn check(&self, growth: Growth<'_>) -> Result<(), ApiError> {
+        self.request.app.cache.check_growth(&self.resource, growth).map_err(store_error)
+    }
+}
+
+impl EncodedObject {
+    fn bytes_beyond(&self, old: &CurrentObject) -> usize {
+        self.json().len().saturating_sub(old.object.stored_json_len())
+    }
+}
+
+/// Whether an update changes only numbers and booleans, such as replicas or `suspend`, and removes finalizers.
+fn only_adjusts(old: &Value, new: &Value) -> bool {
+    let rest = |object: &Value| {
+        let mut rest = object.clone();
+        if let Value::Object(metadata) = &mut rest["metadata"] {
+            metadata.retain(|name, _| !matches!(&**name, "finalizers" | "managedFields" | "resourceVersion"));
+        }
+        rest
+    };
+    let had = |finalizer| object_meta(old).finalizers().iter().any(|other| other == finalizer);
+    object_meta(new).finalizers().iter().all(had) && has_same_texts(&rest(old), &rest(new))
+}
+
+fn has_same_texts(a: &Value, b: &Value) -> bool {
+    match (a, b) {
+        (Value::Object(of_a), Value::Object(of_b)) => of_a
+            .keys()
+            .chain(of_b.keys().filter(|name| !of_a.contains_key(*name)))
+            .all(|name| has_same_texts(&a[name], &b[name])),
+        (Value::Array(a), Value::Array(b)) => a.len() == b.len() && a.iter().zip(b).all(|(a, b)| has_same_texts(a, b)),
+        _ => {
+            a == b
+                || [a, b]
+                    .iter()
+                    .all(|value| value.is_null() || value.is_number() || value.is_boolean())
+        }
     }
 }

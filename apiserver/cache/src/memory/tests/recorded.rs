@@ -50,11 +50,12 @@ fn schemas_go_first_then_bodies_then_encodings_and_all_return_with_a_margin() {
     replay.readings.running = Some(Job::Evict(0));
     assert_eq!(replay.at(1, 19, 10).actions, []);
     replay.readings.running = None;
-    assert_eq!(replay.at(1, 19, 10).actions, [Action::SuspendEncodings]);
+    assert_eq!(replay.at(1, 19, 10).actions, [Action::DropEncodings]);
     assert_eq!(replay.at(1, 21, 12).actions, [Action::ReleaseSchemas, Action::ReleaseEventIndexes]);
 
-    assert_eq!(replay.at(1, 15, 10).actions, []);
-    assert_eq!(replay.at(5, 13, 10).actions, [Action::ResumeEncodings, Action::Start(Job::Restore)]);
+    assert!(replay.at(1, 15, 10).actions.is_empty() && replay.policy.are_encodings_suspended);
+    assert_eq!(replay.at(5, 13, 10).actions, [Action::Start(Job::Restore)]);
+    assert!(!replay.policy.are_encodings_suspended);
     assert_eq!(replay.at(9, 13, 10).actions, []);
 }
 
