@@ -17,7 +17,7 @@ use crate::policy::{CachePolicy, Evictable};
 use crate::resource::Resource;
 use crate::txn::{CommitOutcome, Txn};
 
-/// A store that keeps the caches current. Methods without a comment do what those of [`Cache`](crate::Store) promise.
+/// A store that keeps the caches current. Methods without a comment do what those of [`Cache`](crate::Cache) promise.
 pub trait Backend: PastReader + Any {
     fn start(&self);
 
@@ -69,7 +69,7 @@ pub struct MemberState {
     pub status: Result<StatusResponse, String>,
 }
 
-/// The caches that a backend updates. Methods fail once the [`Cache`](crate::Store) has been dropped.
+/// The caches that a backend updates. Methods fail once the [`Cache`](crate::Cache) has been dropped.
 pub struct Caches(pub(crate) Weak<CacheInner>);
 
 impl Caches {

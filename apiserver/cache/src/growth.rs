@@ -1,6 +1,7 @@
 //! Refuses the writes for which there is no room. Every front-end has to cache what one of them accepts.
 
 use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::Instant;
 
 use crate::cache::Cache;
 use crate::error::StoreError;
@@ -49,7 +50,11 @@ impl Cache {
         if turn.is_some() && bytes > SMALL_PUT_BYTES {
             let quota = &mut context.memory.ledgers.lock().quota;
             if (1..bytes + SMALL_PUT_BYTES).contains(&quota.room().free) {
-                return Err(StoreError::Refused(quota.refuse(Occupant::name(&resource.spec().prefix, namespace), 0)));
+                return Err(StoreError::Refused(quota.refuse(
+                    Occupant::name(&resource.spec().prefix, namespace),
+                    0,
+                    Instant::now(),
+                )));
             }
         }
         Ok(turn)
@@ -82,7 +87,7 @@ impl Cache {
             Class::Ordinary
         };
         match self.memory_level().treatment(class) {
-            Treatment::SendAway if stored_bytes > 0 && purpose != Purpose::Shrinking => {
+            Treatment::SendAway if stored_bytes > 0 && purpose == Purpose::Growth => {
                 return Err(StoreError::NoMemory(prefix.clone()));
             }
             Treatment::SendAway => return Ok(()),
@@ -101,7 +106,7 @@ impl Cache {
             if published.can_evict {
                 return Err(StoreError::HeapFull("this front-end's memory is full until it has evicted objects"));
             }
-            let refusal = ledgers.memory.refuse(occupant, cached_bytes);
+            let refusal = ledgers.memory.refuse(occupant, cached_bytes, Instant::now());
             let is_anyones_fault = refusal.grown_bytes > 0 || ledgers.memory.room().free > 0;
             return Err(if is_anyones_fault {
                 StoreError::Refused(refusal)
@@ -112,7 +117,7 @@ impl Cache {
 
         // A full store rejects the write itself, with the error that clients know from etcd.
         if ledgers.quota.room().free > 0 && !ledgers.quota.admits(occupant, stored_bytes, purpose) {
-            return Err(StoreError::Refused(ledgers.quota.refuse(occupant, stored_bytes)));
+            return Err(StoreError::Refused(ledgers.quota.refuse(occupant, stored_bytes, Instant::now())));
         }
         // This comes last, so that a runaway learns that it is refused for good.
         match published.level.treatment(class) {
@@ -124,6 +129,8 @@ impl Cache {
     /// Returns the namespaces and cluster-scoped resources that are refused, because they have grown the most.
     pub fn refusals(&self) -> Vec<Refusal> {
         let ledgers = self.inner.context.memory.ledgers.lock();
-        [ledgers.memory.refusals(), ledgers.quota.refusals()].concat()
+        [&ledgers.memory, &ledgers.quota]
+            .map(|ledger| ledger.refusals(Instant::now()))
+            .concat()
     }
 }

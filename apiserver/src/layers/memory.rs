@@ -101,7 +101,7 @@ fn classify(request: &Request) -> Class {
     }
 }
 
-/// Updates remove finalizers and stop workloads. Any other that adds data gets 507, because memory is full.
+/// Updates remove finalizers and stop workloads. One that adds much data gets 507, because memory is full.
 fn may_repair(info: &RequestInfo<'_>) -> bool {
     match info.verb {
         Verb::Delete | Verb::DeleteCollection => true,

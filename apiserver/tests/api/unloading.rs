@@ -235,7 +235,7 @@ async fn a_closed_front_end_lets_an_administrator_read_and_repair_but_hold_no_le
     assert_sent_away(server.patch(&format!("{path}/status"), MERGE, &json!({})).await);
     assert_sent_away(server.patch(&format!("{LEASES}/l"), MERGE, &json!({})).await);
 
-    server.patch(&path, MERGE, &annotation(101)).await.is(507);
+    server.patch(&path, MERGE, &annotation(5000)).await.is(507);
     server.patch(&path, MERGE, &annotation(99)).await.is(200);
     let stop = json!({"spec": {"replicas": 0}});
     server

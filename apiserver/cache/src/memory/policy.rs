@@ -198,7 +198,9 @@ impl Policy {
         let Readings { shares, objects, .. } = *readings;
         let has_room = self.data.bytes <= shares.heap_when_full();
         self.least_objects = if has_room { objects } else { objects.min(self.least_objects) };
-        if self.data.bytes <= shares.heap_max() {
+        // The schemas of unloaded CRDs stay for a moment. To give up small resources meanwhile would only hinder the repair.
+        let unloadable: usize = readings.resources.iter().filter_map(|resource| resource.weighted_bytes).sum();
+        if self.data.bytes <= shares.heap_max() || unloadable < shares.transient() / 2 {
             self.excess_since = None;
             return None;
         }

@@ -6,6 +6,9 @@
 use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 use std::fmt;
+use std::time::Duration;
+
+use tokio::time::Instant;
 
 /// The account of this resource also has the contents of the namespaces that are created during a shortage. Otherwise
 /// each of them would bring an account of its own.
@@ -19,6 +22,8 @@ const RESERVES_AT_END: usize = 2;
 const BLAMED_PART: isize = 20;
 /// How many occupants are named to the operator.
 const NAMES_MAX: usize = 5;
+/// The heap wavers, so an occupant is named for this long after its last refusal.
+const NAMED_FOR: Duration = Duration::from_secs(60);
 /// The puts in flight share so many turns, which stand for an eighth of what is left of the quota.
 pub(crate) const TURNS: u32 = 512;
 
@@ -152,14 +157,14 @@ struct Account {
     grown: isize,
     /// The size of the write with which the refusals began.
     refused: Option<usize>,
+    last_refusal: Option<Instant>,
 }
 
 impl Account {
-    /// Whether even a smaller write is refused. The heap wavers, so that lasts until twice the growth would be admitted.
-    /// An account whose write was merely too large is not refused.
+    /// Whether even a smaller write is refused. That is not so if the write was merely too large.
     fn is_refused(self, room: Room) -> bool {
         let has_grown = |bytes: usize| bytes.cast_signed() <= self.grown || room.free == 0;
-        (self.refused).is_some_and(|bytes| has_grown(bytes) && !room.admits(2 * self.grown, bytes, Purpose::Growth))
+        (self.refused).is_some_and(|bytes| has_grown(bytes) && !room.admits(self.grown, bytes, Purpose::Growth))
     }
 }
 
@@ -230,7 +235,7 @@ impl Ledger {
     }
 
     /// Notes a write that is not admitted, and returns who is to blame for that.
-    pub fn refuse(&mut self, occupant: &str, bytes: usize) -> Refusal {
+    pub fn refuse(&mut self, occupant: &str, bytes: usize, now: Instant) -> Refusal {
         let shortage = self.shortage.get_or_insert_default();
         let own = shortage.account_name(occupant);
         let wanted = shortage.accounts.get(own).map_or(0, |account| account.grown) + bytes.cast_signed();
@@ -242,13 +247,17 @@ impl Ledger {
         if !account.is_refused(self.room) {
             account.refused = Some(bytes);
         }
+        account.last_refusal = Some(now);
         refusal(self.limit, name, *account)
     }
 
-    /// Returns the occupants that are refused, those first that have grown the most.
-    pub fn refusals(&self) -> Vec<Refusal> {
+    /// Returns the occupants that are refused or have just been, those first that have grown the most.
+    pub fn refusals(&self, now: Instant) -> Vec<Refusal> {
+        let is_recent = |account: &Account| account.last_refusal.is_some_and(|at| now < at + NAMED_FOR);
         let accounts = self.shortage.iter().flat_map(|shortage| &shortage.accounts);
-        let mut refused: Vec<_> = accounts.filter(|(_, account)| account.is_refused(self.room)).collect();
+        let mut refused: Vec<_> = accounts
+            .filter(|(_, account)| account.is_refused(self.room) || is_recent(account))
+            .collect();
         refused.sort_unstable_by_key(|(name, account)| (Reverse(account.grown), *name));
 
         let named = refused.into_iter().take(NAMES_MAX);

@@ -38,8 +38,16 @@ impl ObjectStorage<'_> {
                 }
                 Purpose::Shrinking
             }
+            // A controller may have to write the status of a terminating object before it removes its finalizer.
+            Some(old) if old.object.deleting() && is_trusted => return self.check(mark(old, encoded)),
             // A tenant with the role `edit` can write neither a status nor a quota.
-            Some(_) if is_trusted || self.request.info.subresource() == "status" => Purpose::Upkeep,
+            Some(old) if is_trusted || self.request.info.subresource() == "status" => {
+                if old.object.deleting() {
+                    Purpose::Shrinking
+                } else {
+                    Purpose::Upkeep
+                }
+            }
             // The control plane also creates the Pods of a runaway, so the only such create is the one that stops it.
             _ if (self.stored.descriptor.group, self.stored.descriptor.plural) == QUOTAS => Purpose::Upkeep,
             _ => Purpose::Growth,
@@ -53,23 +61,17 @@ impl ObjectStorage<'_> {
         })
     }
 
-    /// Like [`Self::claim_room`], for the mark of a deletion. Memory has room for those beyond the reserve.
+    /// Like [`Self::claim_room`], for the mark of a deletion.
     pub async fn claim_room_for_mark(
         &self,
         old: &CurrentObject,
         marked: &EncodedObject,
         transaction: &mut Transaction,
     ) -> Result<(), ApiError> {
-        let namespace = old.object.namespace();
-        if self.has_ample_room(namespace, marked, transaction).await? {
+        if self.has_ample_room(old.object.namespace(), marked, transaction).await? {
             return Ok(());
         }
-        self.check(Growth {
-            namespace,
-            stored_bytes: marked.bytes_beyond(old),
-            cached_bytes: 0,
-            purpose: Purpose::Shrinking,
-        })
+        self.check(mark(old, marked))
     }
 
     async fn has_ample_room(
@@ -97,6 +99,17 @@ impl ObjectStorage<'_> {
 impl EncodedObject {
     fn bytes_beyond(&self, old: &CurrentObject) -> usize {
         self.json().len().saturating_sub(old.object.stored_json_len())
+    }
+}
+
+/// Returns what a step of a deletion adds. Memory has room for that beyond the reserve.
+fn mark<'a>(old: &'a CurrentObject, marked: &EncodedObject) -> Growth<'a> {
+    let stored_bytes = marked.bytes_beyond(old);
+    Growth {
+        namespace: old.object.namespace(),
+        stored_bytes,
+        cached_bytes: 0,
+        purpose: Purpose::Shrinking,
     }
 }
 

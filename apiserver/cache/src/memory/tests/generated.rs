@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
+use tokio::time::{Duration, Instant};
 
 use super::super::policy::HEAP_PER_ESTIMATE_MAX;
 use super::super::reserve::{Ledger, Ledgers, Limit, NAMESPACES, Purpose, Room, TURNS};
@@ -119,7 +120,11 @@ fn whoever_grows_is_refused_before_the_room_is_gone_and_nobody_else_is() {
                 world.ledger().record_namespace(&name, true);
             }
             if !world.write(&name, bytes, factor, Purpose::Growth) {
-                let culprit = world.ledger().refuse(&name, bytes.cast_unsigned()).occupant.to_string();
+                let culprit = world
+                    .ledger()
+                    .refuse(&name, bytes.cast_unsigned(), Instant::now())
+                    .occupant
+                    .to_string();
                 assert!(
                     culprit.contains(if leaks_namespaces { "namespaces" } else { "ci-" }),
                     "seed {seed}: {culprit}"
@@ -157,7 +162,7 @@ fn requests_take_no_room_and_close_nothing() {
             world.tick(20 * UNIT);
             // Even a load that is not charged at all, lasts for minutes, and exceeds the limit.
             if world.random.random_bool(0.2) {
-                world.replay.now += std::time::Duration::from_secs(100);
+                world.replay.now += Duration::from_secs(100);
                 world.measure(Held::default(), 20 * UNIT);
             }
             assert!(world.ledger().room().free >= free, "seed {seed}");

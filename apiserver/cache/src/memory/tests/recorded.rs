@@ -1,5 +1,7 @@
 //! One sequence of readings for each rule.
 
+use tokio::time::{Duration, Instant};
+
 use super::super::level::Level;
 use super::super::policy::Job;
 use super::super::reserve::{Ledger, Limit, NAMESPACES, Purpose, Room};
@@ -106,6 +108,14 @@ fn data_from_another_front_end_closes_one_at_once_unless_an_eviction_helps() {
 }
 
 #[test]
+fn small_resources_are_not_unloaded_for_what_a_large_one_has_left_behind() {
+    let mut replay = Replay::new();
+    replay.at(0, 20, 5);
+    assert!(replay.at(0, 30, 10).closes());
+    assert!(!replay.at(1, 30, 1).closes() && !replay.at(60, 30, 1).closes());
+}
+
+#[test]
 fn the_room_of_an_absent_resource_is_not_free_and_a_front_end_opens_once_it_is_back() {
     let mut replay = Replay::new();
     assert_eq!(replay.at(0, 22, 20).room.free, UNIT);
@@ -115,6 +125,10 @@ fn the_room_of_an_absent_resource_is_not_free_and_a_front_end_opens_once_it_is_b
 
     replay.readings.has_absent = false;
     assert_eq!((replay.at(1, 13, 10).room.free, replay.job_at(0, 13)), (10 * UNIT, Some(Job::Open)));
+}
+
+fn later() -> Instant {
+    Instant::now() + Duration::from_secs(60)
 }
 
 fn short_ledger() -> Ledger {
@@ -134,7 +148,7 @@ fn new_namespaces_share_an_account_in_whatever_order_their_events_come() {
     assert_eq!(["a", "b", NAMESPACES, "old", "/registry/core/nodes/"].map(admits), [false, false, false, true, true]);
     assert!(
         ledger
-            .refuse("a", 1)
+            .refuse("a", 1, Instant::now())
             .to_string()
             .contains(r#"resource "namespaces" (with the contents of new ones)"#)
     );
@@ -144,13 +158,14 @@ fn new_namespaces_share_an_account_in_whatever_order_their_events_come() {
 fn a_refusal_names_who_has_grown_until_there_is_room() {
     let mut ledger = short_ledger();
     ledger.record("/registry/example.com/disks/", 50_000);
-    assert_eq!(ledger.refusals(), []);
+    assert_eq!(ledger.refusals(later()), []);
 
-    let refusal = ledger.refuse("shop", 400);
+    let refusal = ledger.refuse("shop", 400, Instant::now());
     assert_eq!(refusal.occupant.to_string(), r#"resource "disks.example.com""#);
-    assert_eq!(ledger.refusals(), [refusal]);
+    assert_eq!(ledger.refusals(later()), [refusal]);
     ledger.set_room(Room { free: 1400, reserve: 1000 });
-    assert_eq!(ledger.refusals(), []);
+    assert_eq!(ledger.refusals(Instant::now()).len(), 1);
+    assert_eq!(ledger.refusals(later()), []);
 }
 
 #[test]
@@ -159,10 +174,10 @@ fn a_refusal_for_growth_extends_to_smaller_writes_but_one_for_a_large_write_does
     ledger.record("ci", 200);
     for name in ["ci", "shop"] {
         assert!(ledger.admits(name, 1, Purpose::Growth) && !ledger.admits(name, 200, Purpose::Growth));
-        ledger.refuse(name, 200);
+        ledger.refuse(name, 200, Instant::now());
     }
     assert_eq!(["ci", "shop"].map(|name| ledger.admits(name, 1, Purpose::Growth)), [false, true]);
-    assert!(ledger.admits("ci", 200, Purpose::Upkeep) && ledger.refusals().len() == 1);
+    assert!(ledger.admits("ci", 200, Purpose::Upkeep) && ledger.refusals(later()).len() == 1);
 
     ledger.record("ci", -100);
     assert!(ledger.admits("ci", 1, Purpose::Growth));
