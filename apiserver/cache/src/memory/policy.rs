@@ -10,7 +10,7 @@ use super::reserve::Room;
 pub(super) const HEAP_PER_ESTIMATE_MAX: usize = 8;
 /// A resource is repacked once one part in this many has been freed. That bounds the copies for each write.
 const FREED_PART: usize = 8;
-/// The same if hardly any room is left, so that little is written.
+/// The same while requests pause, so that little is written.
 const URGENT_FREED_PART: usize = 64;
 /// How long the data may seem too large, if little has been added. Aborted responses take two seconds to end.
 const EXCESS_TIME_MAX: Duration = Duration::from_secs(3);
@@ -174,7 +174,7 @@ impl Policy {
             (Some(Job::Evict(_)), _) | (Some(_), None) => None,
             (_, Some(index)) => Some(Job::Evict(index)),
             _ if readings.is_tight()
-                && let Some(index) = self.next_to_repack(readings) =>
+                && let Some(index) = readings.next_to_repack() =>
             {
                 Some(Job::Repack(index))
             }
@@ -185,12 +185,6 @@ impl Policy {
             }
             _ => None,
         }
-    }
-
-    fn next_to_repack(&self, readings: &Readings) -> Option<usize> {
-        let is_urgent = self.room.free < self.room.reserve / 8 || readings.level() == Level::Exhausted;
-        let part = if is_urgent { URGENT_FREED_PART } else { FREED_PART };
-        readings.largest(|resource| (resource.freed_bytes > resource.bytes / part).then_some(resource.freed_bytes))
     }
 
     /// Returns the resource to give up, if the data stays too large, or keeps growing.
@@ -208,7 +202,7 @@ impl Policy {
         // This front-end has long refused growth. A deletion adds little, so more than is left must have come through
         // another one, and will not stop.
         let has_grown = objects - self.least_objects > shares.unused(self.data.bytes).max(shares.reserve() / 2);
-        let time_max = if self.next_to_repack(readings).is_some() {
+        let time_max = if readings.next_to_repack().is_some() {
             REPACKING_TIME_MAX
         } else {
             EXCESS_TIME_MAX
@@ -292,6 +286,15 @@ impl Readings {
             |resource: &ResourceReadings| resource.is_evictable && !(skips_readers && resource.has_readers);
         let index = self.largest(|resource| is_candidate(resource).then_some(resource.bytes))?;
         (self.is_tight() && (self.heap > full || !self.resources[index].has_readers)).then_some(index)
+    }
+
+    fn next_to_repack(&self) -> Option<usize> {
+        let part = if self.level() == Level::Exhausted {
+            URGENT_FREED_PART
+        } else {
+            FREED_PART
+        };
+        self.largest(|resource| (resource.freed_bytes > resource.bytes / part).then_some(resource.freed_bytes))
     }
 
     /// An eviction, which keeps the resource in service, gets its chance first.

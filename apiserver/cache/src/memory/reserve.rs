@@ -65,11 +65,10 @@ impl Room {
 
     /// Returns whether an account that has `grown` may add `bytes`.
     fn admits(self, grown: isize, bytes: usize, purpose: Purpose) -> bool {
-        let Some(left) = self.free.checked_sub(bytes) else { return false };
-        let left = left as u128;
+        let left = self.free.saturating_sub(bytes) as u128;
         // With the square, 100 runaways still leave a tenth of the reserve, and not a hundredth.
         let allowance = || match purpose {
-            Purpose::Growth => left * left / self.reserve as u128,
+            Purpose::Growth => left * left / self.reserve.max(1) as u128,
             Purpose::Upkeep => left * UPKEEP_FACTOR,
             Purpose::Shrinking => left * SHRINKING_FACTOR,
         };

@@ -195,13 +195,13 @@ fn a_front_end_whose_data_does_not_fit_notifies_systemd_and_loads_it_once_its_li
     cluster.check_logs()
 }
 
-/// The seeds have one front-end, two, and `standalone`.
+/// The seeds have one front-end, two, and `standalone`, and draw a history, a runaway and a large bystander.
 #[test]
 fn generated_histories_kill_no_front_end_and_lose_nothing() -> Result<()> {
     let _machine = lock_machine();
     let mut generator = script::python("memory/run");
     generator
-        .args(["--quick", "--seeds", "8,19,25,34"])
+        .args(["--quick", "--seeds", "19,25,34,104"])
         .env("KUORUM_BIN", paths::kuorum());
 
     let status = generator.status()?;

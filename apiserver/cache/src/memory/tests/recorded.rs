@@ -69,10 +69,10 @@ fn an_eviction_waits_for_a_list_then_takes_another_resource_and_at_last_goes_ahe
 }
 
 #[test]
-fn a_repacking_is_due_sooner_without_room_and_yields_to_an_eviction() {
+fn a_repacking_is_due_sooner_in_an_exhausted_heap_and_yields_to_an_eviction() {
     let mut replay = Replay::new();
     replay.readings.resources[0].freed_bytes = UNIT;
-    assert_eq!([24, 19].map(|heap| replay.job_at(0, heap)), [Some(Job::Repack(0)), None]);
+    assert_eq!([29, 24].map(|heap| replay.job_at(0, heap)), [Some(Job::Repack(0)), None]);
     replay.readings.resources[0].freed_bytes = 2 * UNIT;
     assert_eq!([18, 19].map(|heap| replay.job_at(0, heap)), [None, Some(Job::Repack(0))]);
 
@@ -181,6 +181,14 @@ fn a_refusal_for_growth_extends_to_smaller_writes_but_one_for_a_large_write_does
 
     ledger.record("ci", -100);
     assert!(ledger.admits("ci", 1, Purpose::Growth));
+}
+
+#[test]
+fn a_namespace_takes_back_what_it_has_given_up_even_if_deletion_marks_have_taken_the_room() {
+    let mut ledger = short_ledger();
+    ledger.record("shop", -300);
+    ledger.set_room(Room { free: 0, reserve: 1000 });
+    assert_eq!([300, 301].map(|bytes| ledger.admits("shop", bytes, Purpose::Growth)), [true, false]);
 }
 
 #[test]
