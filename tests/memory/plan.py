@@ -207,7 +207,8 @@ class History:
         filler_bytes = self.rng.randint(self.limit_bytes // 4000, min(self.limit_bytes // 500, FILLER_BYTES_MAX))
         patches = steps.Patches(
             self.rng.choice(["configmaps", "podtemplates"]),
-            object_bytes=min(self.limit_bytes // 200, 900_000),
+            # No store takes a put of more than is left of its quota.
+            object_bytes=min(quota_bytes // 100 if quota_bytes else self.limit_bytes // 200, 900_000),
             count=self.rng.choice([20, 60]),
             webhook_seconds=self.rng.choice([0, 0.05, 0.2]),
         )
