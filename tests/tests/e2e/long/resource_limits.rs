@@ -72,7 +72,7 @@ fn at_the_quota_history_is_compacted_and_the_alarm_clears_itself() -> Result<()>
         })
     };
     create_until("quota is nearly used up")?;
-    cluster.set_quota(8_800_000)?;
+    cluster.set_quota(7_000_000)?;
     create_until("database space exceeded")?;
 
     let alarms = || {
