@@ -38,17 +38,20 @@ pub struct Governor<F> {
     front_end: Arc<F>,
     policy: Policy,
     started: Instant,
+    pool_quarter: usize,
     job: Option<(Job, BoxFuture<'static, ()>)>,
 }
 
 impl<F: FrontEnd> Governor<F> {
     pub fn new(cache: &Cache, front_end: Arc<F>) -> Self {
+        let pool_quarter = cache.memory_shares().transient();
         let cache = cache.inner.clone();
         Governor {
             cache,
             front_end,
             policy: Policy::default(),
             started: Instant::now(),
+            pool_quarter,
             job: None,
         }
     }
@@ -74,7 +77,11 @@ impl<F: FrontEnd> Governor<F> {
         published.can_evict = readings.resources.iter().any(|resource| resource.can_free_bodies);
         drop(published);
 
-        self.front_end.divide_pool(readings.shares.pool_quarter(readings.heap));
+        // On a front-end with room, the pool stays at its full size.
+        let quarter = readings.shares.pool_quarter(readings.heap);
+        if std::mem::replace(&mut self.pool_quarter, quarter) != quarter {
+            self.front_end.divide_pool(quarter);
+        }
         for action in decision.actions {
             self.perform(action, &resources);
         }

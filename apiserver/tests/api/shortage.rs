@@ -297,7 +297,12 @@ async fn a_user_whose_watches_have_its_share_gets_no_more_while_memory_is_tight(
     cluster.heap.store(600 << 10, Ordering::Relaxed);
     cluster.governor.step();
 
-    let watches = futures_util::future::join_all((0..30).map(|_| cluster.as_tenant("GET", &path, &Value::Null))).await;
+    // A watch is charged once it has begun, so these begin one after the other.
+    let watch = async |number: u32| {
+        sleep(Duration::from_millis(100) * number).await;
+        cluster.as_tenant("GET", &path, &Value::Null).await
+    };
+    let watches = futures_util::future::join_all((0..30).map(watch)).await;
     let rejected = watches.iter().filter(|response| response.code == 429).count();
     assert_eq!((rejected, cluster.server.app.overload.clients.held()), (4, 0));
 }
