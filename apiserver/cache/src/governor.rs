@@ -140,22 +140,26 @@ impl<F: FrontEnd> Governor<F> {
     }
 
     fn begin(&self, job: Job, resources: &[Resource]) -> BoxFuture<'static, ()> {
-        let (cache, front_end, resources) = (self.cache.clone(), self.front_end.clone(), resources.to_vec());
-        let work = async move {
-            match job {
-                Job::Evict(index) => resources[index].evict().await,
-                Job::Repack(index) => resources[index].repack().await,
-                Job::Restore => cache.restore_what_fits().await,
-                Job::Open => {
-                    sleep(OPEN_INTERVAL).await;
-                    // Schemas are several times as large as their CRDs, and are parsed only after those have been loaded.
-                    let unloads = cache.context.unloads.count();
-                    if front_end.catch_up(Instant::now() + OPEN_INTERVAL).await {
-                        cache.open_if_room(unloads);
-                    }
+        let (cache, front_end) = (self.cache.clone(), self.front_end.clone());
+        match job {
+            Job::Evict(index) => {
+                let resource = resources[index].clone();
+                async move { resource.evict().await }.boxed()
+            }
+            Job::Repack(index) => {
+                let resource = resources[index].clone();
+                async move { resource.repack().await }.boxed()
+            }
+            Job::Restore => async move { cache.restore_what_fits().await }.boxed(),
+            Job::Open => async move {
+                sleep(OPEN_INTERVAL).await;
+                // Schemas are several times as large as their CRDs, and are parsed only after those have been loaded.
+                let unloads = cache.context.unloads.count();
+                if front_end.catch_up(Instant::now() + OPEN_INTERVAL).await {
+                    cache.open_if_room(unloads);
                 }
             }
-        };
-        work.boxed()
+            .boxed(),
+        }
     }
 }

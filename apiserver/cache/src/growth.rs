@@ -24,53 +24,43 @@ pub struct Growth<'a> {
     pub purpose: Purpose,
 }
 
+/// A put's place among those in flight.
+pub struct Turn {
+    /// Only a put that is large for the quota has one. It must be kept until the cache has the write.
+    pub permit: Option<OwnedSemaphorePermit>,
+    /// Whether the put needs no [`Cache::check_growth`].
+    pub has_ample_room: bool,
+}
+
 impl Cache {
-    /// Waits until a put of `bytes` fits into the store's quota beside those in flight. The result, which only a put that
-    /// is large for that quota gets, must be kept until the cache has the write.
+    /// Waits until a put of `bytes` fits into the store's quota beside those in flight.
     ///
     /// # Errors
     /// [`StoreError::Refused`] if it does not fit alone. It would raise `NOSPACE`, even if it replaces as much.
-    pub async fn wait_for_turn(
-        &self,
-        resource: &Resource,
-        namespace: &str,
-        bytes: usize,
-    ) -> Result<Option<OwnedSemaphorePermit>, StoreError> {
+    pub async fn wait_for_turn(&self, resource: &Resource, namespace: &str, bytes: usize) -> Result<Turn, StoreError> {
         let context = &self.inner.context;
-        let needed = || context.memory.ledgers.lock().quota.room().turns_for(bytes);
+        let ledgers = &context.memory.ledgers;
+        let mut permit: Option<OwnedSemaphorePermit> = None;
         // The writes ahead leave less room, of which this one is then a larger part.
-        let mut turn: Option<OwnedSemaphorePermit> = None;
-        while let turns = needed()
-            && turns as usize > turn.as_ref().map_or(0, OwnedSemaphorePermit::num_permits)
-        {
-            drop(turn);
-            turn = context.turns.0.clone().acquire_many_owned(turns).await.ok();
-        }
-
-        if turn.is_some() && bytes > SMALL_PUT_BYTES {
-            let quota = &mut context.memory.ledgers.lock().quota;
-            if (1..bytes + SMALL_PUT_BYTES).contains(&quota.room().free) {
-                return Err(StoreError::Refused(quota.refuse(
-                    Occupant::name(&resource.spec().prefix, namespace),
-                    0,
-                    Instant::now(),
-                )));
+        let (memory, quota) = loop {
+            let (memory, quota) = ledgers.lock().rooms();
+            let turns = quota.turns_for(bytes);
+            if turns as usize <= permit.as_ref().map_or(0, OwnedSemaphorePermit::num_permits) {
+                break (memory, quota);
             }
-        }
-        Ok(turn)
-    }
+            drop(permit);
+            permit = context.turns.0.clone().acquire_many_owned(turns).await.ok();
+        };
 
-    /// Whether an object of `bytes` needs no [`Cache::check_growth`].
-    pub fn has_ample_room(&self, resource: &Resource, bytes: usize) -> bool {
-        let ledgers = self.inner.context.memory.ledgers.lock();
-        let is_ample = ledgers
-            .memory
-            .room()
-            .is_ample(resource.weight() * (bytes + OBJECT_OVERHEAD_BYTES))
-            && ledgers.quota.room().is_ample(bytes);
-        drop(ledgers);
+        if bytes > SMALL_PUT_BYTES && (1..bytes + SMALL_PUT_BYTES).contains(&quota.free) {
+            let occupant = Occupant::name(&resource.spec().prefix, namespace);
+            return Err(StoreError::Refused(ledgers.lock().quota.refuse(occupant, 0, Instant::now())));
+        }
+
+        let is_ample = memory.is_ample(resource.weight() * (bytes + OBJECT_OVERHEAD_BYTES)) && quota.is_ample(bytes);
         // Events can leave memory entirely, and the members keep them from filling the store.
-        (is_ample && self.memory_level() <= Level::Tight) || resource.may_be_uncached()
+        let has_ample_room = (is_ample && self.memory_level() <= Level::Tight) || resource.may_be_uncached();
+        Ok(Turn { permit, has_ample_room })
     }
 
     /// Checks that memory and the store's quota have room for a write to `resource`.
@@ -86,7 +76,8 @@ impl Cache {
         } else {
             Class::Ordinary
         };
-        match self.memory_level().treatment(class) {
+        let treatment = self.memory_level().treatment(class);
+        match treatment {
             Treatment::SendAway if stored_bytes > 0 && purpose == Purpose::Growth => {
                 return Err(StoreError::NoMemory(prefix.clone()));
             }
@@ -98,12 +89,12 @@ impl Cache {
         }
 
         let memory = &self.inner.context.memory;
-        let published = *memory.published.read();
+        let can_evict = memory.published.read().can_evict;
         let occupant = Occupant::name(prefix, namespace);
         let mut ledgers = memory.ledgers.lock();
         if !ledgers.memory.admits(occupant, cached_bytes, purpose) {
             // Writes can outrun an eviction. Clients retry a 429, but would give up after a 507.
-            if published.can_evict {
+            if can_evict {
                 return Err(StoreError::HeapFull("this front-end's memory is full until it has evicted objects"));
             }
             let refusal = ledgers.memory.refuse(occupant, cached_bytes, Instant::now());
@@ -120,7 +111,7 @@ impl Cache {
             return Err(StoreError::Refused(ledgers.quota.refuse(occupant, stored_bytes, Instant::now())));
         }
         // This comes last, so that a runaway learns that it is refused for good.
-        match published.level.treatment(class) {
+        match treatment {
             Treatment::Reject => Err(StoreError::HeapFull("this front-end's memory is full")),
             _ => Ok(()),
         }

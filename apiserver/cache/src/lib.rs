@@ -73,7 +73,7 @@ pub use backend::{Detail, MemberState};
 pub use cache::Cache;
 pub use error::{NotLoaded, StoreError};
 pub use governor::{FrontEnd, Governor};
-pub use growth::Growth;
+pub use growth::{Growth, Turn};
 pub use invariants::Violation;
 pub use kuorum_proto::Prefix;
 pub use kuorum_proto::prefix::VERSION_GUARD_KEY;

@@ -293,8 +293,18 @@ impl Default for Ledgers {
 }
 
 impl Ledgers {
+    /// Returns the room in memory and in the store.
+    pub fn rooms(&self) -> (Room, Room) {
+        (self.memory.room, self.quota.room)
+    }
+
+    pub fn revise_objects(&mut self, cached_bytes: isize) {
+        self.object_bytes = self.object_bytes.saturating_add_signed(cached_bytes);
+    }
+
     /// Records what a write has added in memory and in the store.
     pub fn record(&mut self, occupant: &str, cached_bytes: isize, stored_bytes: isize) {
+        self.revise_objects(cached_bytes);
         // A fast writer could otherwise take the reserve between two measurements. The quota's room comes with the event.
         let room = self.memory.room;
         self.memory

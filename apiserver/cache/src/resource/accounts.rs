@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::Resource;
+use crate::context::Context;
 use crate::memory::reserve::{NAMESPACES, Occupant};
 use crate::object::Object;
 use crate::observer::Change;
@@ -10,9 +11,7 @@ use crate::observer::Change;
 impl Resource {
     /// Records that events have changed objects.
     pub(super) fn charge(&self, changes: &[Change]) {
-        let Some(context) = self.shared.context.upgrade().filter(|_| !self.may_be_uncached()) else {
-            return;
-        };
+        let Some(context) = self.accounting_context() else { return };
         let prefix = &self.spec().prefix;
         let stored_bytes = |object: &Arc<Object>| prefix.len() + object.key().len() + object.json_len();
 
@@ -26,7 +25,6 @@ impl Resource {
                 .as_ref()
                 .map_or(0, stored_bytes)
                 .wrapping_sub(before.as_ref().map_or(0, stored_bytes));
-            ledgers.object_bytes = ledgers.object_bytes.saturating_add_signed(cached);
             ledgers.record(Occupant::name(prefix, object.namespace()), cached, stored.cast_signed());
 
             if prefix == NAMESPACES && before.is_some() != after.is_some() {
@@ -42,12 +40,15 @@ impl Resource {
         removed: impl Iterator<Item = &'a Arc<Object>>,
         added: impl Iterator<Item = &'a Arc<Object>>,
     ) {
-        let Some(context) = self.shared.context.upgrade().filter(|_| !self.may_be_uncached()) else {
-            return;
-        };
-        let cached = self.exchange_estimates(removed, added);
-        let mut ledgers = context.memory.ledgers.lock();
-        ledgers.object_bytes = ledgers.object_bytes.saturating_add_signed(cached);
+        if let Some(context) = self.accounting_context() {
+            let cached = self.exchange_estimates(removed, added);
+            context.memory.ledgers.lock().revise_objects(cached);
+        }
+    }
+
+    /// Events have no account, because they can leave memory entirely.
+    fn accounting_context(&self) -> Option<Arc<Context>> {
+        self.shared.context.upgrade().filter(|_| !self.may_be_uncached())
     }
 
     fn exchange_estimates<'a>(

@@ -226,7 +226,14 @@ async fn a_heap_that_requests_fill_gives_429_and_one_that_data_fills_507() {
 async fn a_resource_that_can_leave_entirely_is_never_refused() {
     let mut fixture = Fixture::new(CachePolicy::IfRoom(Evictable::Everything)).await;
     fixture.set_heap(90).await;
-    assert!(fixture.cache.has_ample_room(&fixture.things, MEMORY_BYTES));
+    assert!(
+        fixture
+            .cache
+            .wait_for_turn(&fixture.things, "a", MEMORY_BYTES)
+            .await
+            .unwrap()
+            .has_ample_room
+    );
     fixture.put("more", 0).await.unwrap();
     assert_eq!(fixture.things.cached_bytes(), 0);
     assert_eq!(fixture.things.count(Namespaces::All).await, Ok(101));

@@ -2,7 +2,7 @@
 
 use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_overload::priority::Priority;
-use kuorum_cache::{Growth, Purpose};
+use kuorum_cache::{Growth, Purpose, Turn};
 use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;
 
@@ -13,6 +13,12 @@ use super::{CurrentObject, EncodedObject, ObjectStorage, store_error};
 const UPKEEP_BYTES_MAX: usize = 4 << 10;
 const QUOTAS: (&str, &str) = ("", "resourcequotas");
 
+#[derive(PartialEq)]
+enum Room {
+    Ample,
+    Short,
+}
+
 impl ObjectStorage<'_> {
     /// Fails with 507 if there is no room to replace `old` by `new`, whose stored form is `encoded`.
     pub async fn claim_room(
@@ -22,13 +28,15 @@ impl ObjectStorage<'_> {
         encoded: &EncodedObject,
         transaction: &mut Transaction,
     ) -> Result<(), ApiError> {
-        if self.has_ample_room(self.namespace(), encoded, transaction).await? {
+        if self.take_turn(self.namespace(), encoded, transaction).await? == Room::Ample {
             return Ok(());
         }
 
         let key = self.key(object_meta(new).name());
         let stored_bytes = old.map_or(key.len() + encoded.json().len(), |old| encoded.bytes_beyond(old));
         let is_trusted = self.request.base.priority() > Priority::Workload;
+        // A tenant with the role `edit` can write neither a status nor a quota.
+        let may_keep_up = is_trusted || self.request.info.subresource() == "status";
         let purpose = match old {
             _ if stored_bytes > UPKEEP_BYTES_MAX => Purpose::Growth,
             Some(old) if only_adjusts(&old.value, new) => {
@@ -40,14 +48,8 @@ impl ObjectStorage<'_> {
             }
             // A controller may have to write the status of a terminating object before it removes its finalizer.
             Some(old) if old.object.deleting() && is_trusted => return self.check(mark(old, encoded)),
-            // A tenant with the role `edit` can write neither a status nor a quota.
-            Some(old) if is_trusted || self.request.info.subresource() == "status" => {
-                if old.object.deleting() {
-                    Purpose::Shrinking
-                } else {
-                    Purpose::Upkeep
-                }
-            }
+            Some(old) if old.object.deleting() && may_keep_up => Purpose::Shrinking,
+            Some(_) if may_keep_up => Purpose::Upkeep,
             // The control plane also creates the Pods of a runaway, so the only such create is the one that stops it.
             _ if (self.stored.descriptor.group, self.stored.descriptor.plural) == QUOTAS => Purpose::Upkeep,
             _ => Purpose::Growth,
@@ -68,27 +70,29 @@ impl ObjectStorage<'_> {
         marked: &EncodedObject,
         transaction: &mut Transaction,
     ) -> Result<(), ApiError> {
-        if self.has_ample_room(old.object.namespace(), marked, transaction).await? {
+        if self.take_turn(old.object.namespace(), marked, transaction).await? == Room::Ample {
             return Ok(());
         }
         self.check(mark(old, marked))
     }
 
-    async fn has_ample_room(
+    /// Waits for the puts ahead, and lets `transaction` hold its turn.
+    async fn take_turn(
         &self,
         namespace: &str,
         encoded: &EncodedObject,
         transaction: &mut Transaction,
-    ) -> Result<bool, ApiError> {
-        let (cache, bytes) = (&self.request.app.cache, encoded.json().len());
-        if let Some(turn) = cache
-            .wait_for_turn(&self.resource, namespace, bytes)
-            .await
-            .map_err(store_error)?
-        {
-            transaction.hold(turn);
+    ) -> Result<Room, ApiError> {
+        let turn = self
+            .request
+            .app
+            .cache
+            .wait_for_turn(&self.resource, namespace, encoded.json().len());
+        let Turn { permit, has_ample_room } = turn.await.map_err(store_error)?;
+        if let Some(permit) = permit {
+            transaction.hold(permit);
         }
-        Ok(cache.has_ample_room(&self.resource, bytes))
+        Ok(if has_ample_room { Room::Ample } else { Room::Short })
     }
 
     fn check(&self, growth: Growth<'_>) -> Result<(), ApiError> {

@@ -60,7 +60,6 @@ impl World {
         self.data = self.data.strict_add_signed(bytes * factor);
         assert!(self.data < FULL, "seed {}: the room is gone", self.seed);
         self.ledgers.quota.set_room(Room { free: FULL - self.data, reserve: RESERVE });
-        self.ledgers.object_bytes = self.ledgers.object_bytes.strict_add_signed(bytes);
         self.ledgers.record(occupant, bytes, bytes);
     }
 
