@@ -59,7 +59,7 @@ impl DataSize {
 /// A resource does not fit into memory.
 pub(crate) struct TooLarge;
 
-/// Returns the bytes that the allocator has handed out.
+/// Returns the size of the heap.
 pub(crate) type HeapMeter = Box<dyn Fn() -> usize + Send + Sync>;
 
 /// What requests know of the memory.

@@ -33,7 +33,7 @@ pub struct Process {
     /// Sets the log level from a verbosity of klog.
     pub set_verbosity: Option<fn(u32)>,
     pub profiler: Option<Profiler>,
-    /// Returns the bytes that the allocator has handed out.
+    /// Returns the bytes that the allocator has handed out, and those that a member in this process has yet to fill.
     pub heap_bytes: Option<fn() -> usize>,
     /// Makes the allocator return its free pages, if it holds more than so many bytes.
     pub purge_above: Option<fn(usize)>,

@@ -9,6 +9,7 @@ use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use kuorum_apiserver_options::observability::Process;
 use kuorum_schema::features::Release;
+use kuorum_storage::engine;
 
 use crate::command_line::usage_message;
 use crate::drop_in::{self, Program, assets, tables, unsupported};
@@ -139,11 +140,16 @@ pub fn parse(mut arguments: Vec<OsString>, env: &Environment) -> Result<Invocati
         ..Process::default()
     };
 
-    let limit_member: Option<fn(u64)> = Some(kuorum_storage::engine::share_memory_limit);
+    let with_member = |process| Process {
+        limit_member: Some(engine::share_memory_limit),
+        // RocksDB's buffers fill and empty all the time. Counted as full, they do not move the room for data.
+        heap_bytes: Some(|| crate::heap::heap_bytes() + engine::spare_buffer_bytes()),
+        ..process
+    };
     let mut command = Cli::from_arg_matches(&matches).map_err(ParseError::Usage)?.command;
     match &mut command {
-        Command::Dev(args) => args.config.observability.process = Process { limit_member, ..process },
-        Command::Standalone(args) => args.front_end.observability.process = Process { limit_member, ..process },
+        Command::Dev(args) => args.config.observability.process = with_member(process),
+        Command::Standalone(args) => args.front_end.observability.process = with_member(process),
         Command::Apiserver(args) => {
             args.config.observability.process = process;
             preset::add_plugins(args.preset, &mut args.config);

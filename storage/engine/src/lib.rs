@@ -27,6 +27,7 @@ pub use closed::ClosedEngine;
 pub use damaged::{DamagedDatabase, Gap, Unreadable};
 pub use error::{Error, Result};
 pub use location::{StateLocation, StateVolume};
+pub use options::spare_buffer_bytes;
 pub use raft_log::codec::{decode_applied, encode_applied};
 pub use raft_log::{LogTuning, RaftLog, prepare_spare};
 pub use rocks::RocksEngine;

@@ -1,10 +1,11 @@
 //! RocksDB tuning. Every buffer is sized explicitly, and a database opens with [`Sizes::SMALL`].
 
 use std::ops::RangeInclusive;
-use std::sync::OnceLock;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{LazyLock, OnceLock};
 
 use nix::sys::resource::{Resource, getrlimit};
-use rocksdb::{BlockBasedOptions, Cache, DBCompressionType, LogLevel, Options};
+use rocksdb::{BlockBasedOptions, Cache, DBCompressionType, LogLevel, Options, WriteBufferManager};
 
 use crate::Error;
 use crate::sizes::Sizes;
@@ -34,6 +35,11 @@ const MANIFEST_BYTES: usize = 512 << 10;
 /// Bits per key of the bloom filters: 1 % false positives, so a compare with "absent" rarely touches a block.
 const BLOOM_BITS_PER_KEY: f64 = 10.0;
 
+static BUFFER_BYTES_MAX: AtomicUsize = AtomicUsize::new(buffer_bytes(Sizes::SMALL));
+/// Counts the memory of all memtables of the process. Its limit is never reached.
+static MEMTABLES: LazyLock<WriteBufferManager> =
+    LazyLock::new(|| WriteBufferManager::new_write_buffer_manager(1 << 50, false));
+
 /// Returns the options for the state machine's database, which has no WAL and is read by key and by range.
 pub(super) fn state_machine_options(cache: &Cache) -> Options {
     let mut options = Options::default();
@@ -45,6 +51,7 @@ pub(super) fn state_machine_options(cache: &Cache) -> Options {
     options.set_table_cache_num_shard_bits(0);
     options.set_write_buffer_size(Sizes::SMALL.memtable as usize);
     options.set_max_write_buffer_number(WRITE_BUFFERS);
+    options.set_write_buffer_manager(&MEMTABLES);
     options.set_memtable_prefix_bloom_ratio(0.05);
     options.set_memtable_whole_key_filtering(true);
     options.set_arena_block_size(256 << 10);
@@ -92,6 +99,22 @@ fn open_files_max() -> i32 {
 pub(super) fn block_cache() -> &'static Cache {
     static CACHE: OnceLock<Cache> = OnceLock::new();
     CACHE.get_or_init(|| Cache::new_lru_cache(Sizes::SMALL.block_cache as usize))
+}
+
+/// Adopts new sizes for what the process shares.
+pub(super) fn resize_buffers(sizes: Sizes) {
+    block_cache().clone().set_capacity(sizes.block_cache as usize);
+    BUFFER_BYTES_MAX.store(buffer_bytes(sizes), Ordering::Relaxed);
+}
+
+const fn buffer_bytes(sizes: Sizes) -> usize {
+    WRITE_BUFFERS as usize * sizes.memtable as usize + sizes.block_cache as usize
+}
+
+/// Returns how much more memory the memtables and the block cache take when they are full.
+pub fn spare_buffer_bytes() -> usize {
+    let used = MEMTABLES.get_usage() + block_cache().get_usage();
+    BUFFER_BYTES_MAX.load(Ordering::Relaxed).saturating_sub(used)
 }
 
 /// Returns a function that maps a RocksDB error, adding the operation's name.

@@ -118,7 +118,7 @@ impl RocksEngine {
 
     /// The sizes apply to new memtables and files.
     fn set_sizes(&self, sizes: Sizes) -> Result<()> {
-        options::block_cache().clone().set_capacity(sizes.block_cache as usize);
+        options::resize_buffers(sizes);
         let options = sizes.mutable_options();
         let options = options.each_ref().map(|(name, value)| (*name, value.as_str()));
         self.db.set_options(&options).map_err(db_error("resize state machine"))
