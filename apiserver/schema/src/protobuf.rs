@@ -10,8 +10,8 @@ mod encode;
 mod transcode;
 
 pub use encode::{
-    ENVELOPE_END, encode, encode_update, field_len, wrap_in_envelope, write_bytes, write_double, write_envelope,
-    write_field_head, write_nested, write_string, write_varint,
+    ENVELOPE_END, encode, encode_update, envelope_len, field_len, wrap_in_envelope, write_bytes, write_double,
+    write_envelope, write_field_head, write_nested, write_string, write_varint,
 };
 
 use std::collections::BTreeSet;

@@ -19,9 +19,9 @@ use crate::slow_path::SlowPath;
 /// The memory of all cached messages of the process.
 pub(super) static BUDGET: Budget = Budget::new(384 << 20);
 
-/// Above this size of JSON, a message that is not much smaller than the JSON is not cached. Such an object consists of
-/// long strings, and is quick to encode.
-const COMPARED_BYTES_MAX: usize = 64 << 10;
+/// Above this size of JSON, an object consists of long strings, and is quick to encode. Its message is cached only if
+/// that takes next to nothing, because the JSON has those strings without escapes.
+const LARGE_BYTES: usize = 64 << 10;
 
 static OBJECT_META: LazyLock<Option<Arc<Schema>>> =
     LazyLock::new(|| catalog().definition("io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta"));
@@ -73,7 +73,7 @@ impl Object {
 
     /// Returns whether the message is worth encoding before a reader asks for it.
     pub fn is_encoded_eagerly(&self) -> bool {
-        // Smaller objects are quick to encode on request. Larger ones are mostly strings, and are not cached.
+        // Smaller objects are quick to encode on request. So are larger ones, which are mostly strings.
         let has_medium_size = TEMPLATE_SIZES.contains(&self.json_len());
         // The version with a deletion timestamp is often the last one, and then no list will read it.
         has_medium_size && !self.deleting() && self.has_body()
@@ -220,12 +220,12 @@ impl From<Vec<u8>> for Message<'_> {
 }
 
 impl CachedMessage {
-    /// Returns `None` if the message would take more than two thirds of the size of the JSON, or exceed the budget.
+    /// Returns `None` if the message would take too much beside the JSON, or exceed the budget.
     fn new(message: &[u8], object: &Object) -> Option<Self> {
-        let bytes_max = 2 * object.json_len() / 3;
-        if object.json_len() > COMPARED_BYTES_MAX && message.len() > bytes_max {
-            return None;
-        }
+        let bytes_max = match object.json_len() {
+            len @ ..=LARGE_BYTES => 2 * len / 3,
+            len => len / 64,
+        };
 
         let base = match object.json_line.shared_template() {
             Some(template) => shared_message(template, message)?,
@@ -334,8 +334,12 @@ mod tests {
         let encoded = bytes(&object.message(&schema));
         assert!(encoded.len() > 8000 && object.message.get().unwrap().delta.memory_bytes() < 1500);
         assert_eq!(bytes(&object.message(&schema)), encoded);
-        let (large, _) = config_map(&"v".repeat(COMPARED_BYTES_MAX));
-        assert!(large.message_len(&schema) > COMPARED_BYTES_MAX && !is_cached(&large.message(&schema)));
+        for (line, is_shared) in [("v", true), ("a line of text that is longer than the shortest match\n", false)] {
+            let (large, _) = config_map(&line.repeat(2 * LARGE_BYTES / line.len()));
+            let encoded = bytes(&large.message(&schema));
+            assert_eq!(is_cached(&large.message(&schema)), is_shared);
+            assert!(bytes(&large.message(&schema)) == encoded);
+        }
     }
 
     #[test]

@@ -61,24 +61,16 @@ pub fn encode_list_meta(metadata: &Value, out: &mut Vec<u8>) {
     }
 }
 
-/// Appends a watch frame: a four-byte length, then a `WatchEvent` without an envelope. `write` appends the object,
-/// which has its own envelope.
-pub fn encode_frame(kind: &str, out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
-    let start = out.len();
-    write(out);
-    let object_len = out.len() - start;
-
-    // The head depends on the object's length, so it is written last and then moved to the front.
-    out.extend_from_slice(&[0; 4]);
-    protobuf::write_string(1, kind, out);
-    protobuf::write_field_head(2, protobuf::field_len(object_len), out);
-    protobuf::write_field_head(1, object_len, out);
-    let frame = &mut out[start..];
-    frame.rotate_left(object_len);
-
+/// Appends the head of a watch frame: a four-byte length, then a `WatchEvent` without an envelope. An object of
+/// `object_len` bytes must follow, which has its own envelope.
+pub fn write_frame_head(kind: &str, object_len: usize, out: &mut Vec<u8>) {
+    let raw_len = protobuf::field_len(object_len);
     // Objects are limited to a few MiB.
-    let len = u32::try_from(frame.len() - 4).unwrap_or(u32::MAX);
-    frame[..4].copy_from_slice(&len.to_be_bytes());
+    let len = u32::try_from(protobuf::field_len(kind.len()) + protobuf::field_len(raw_len)).unwrap_or(u32::MAX);
+    out.extend_from_slice(&len.to_be_bytes());
+    protobuf::write_string(1, kind, out);
+    protobuf::write_field_head(2, raw_len, out);
+    protobuf::write_field_head(1, object_len, out);
 }
 
 static LIST_META: LazyLock<Option<Arc<Schema>>> =
@@ -120,7 +112,8 @@ mod tests {
     #[test]
     fn a_frame_begins_with_its_length() {
         let mut out = b"before".to_vec();
-        encode_frame("ADDED", &mut out, |out| out.extend_from_slice(b"k8s\0x"));
+        write_frame_head("ADDED", 5, &mut out);
+        out.extend_from_slice(b"k8s\0x");
         let frame = &out[6..];
         assert_eq!(u32::from_be_bytes(frame[..4].try_into().unwrap()) as usize, frame.len() - 4);
         assert_eq!(&frame[4..], b"\x0a\x05ADDED\x12\x07\x0a\x05k8s\0x");

@@ -3,6 +3,8 @@
 //! Fields are written in number order. Non-pointer fields are always written, even if zero. Maps are pairs sorted by
 //! key. A struct that JSON inlines and protobuf nests is always present.
 
+use std::ops::Range;
+
 use crate::{Map as Fields, Value};
 use base64::Engine as _;
 use prost::encoding::{WireType, encode_varint, encoded_len_varint};
@@ -60,29 +62,50 @@ pub fn write_envelope(api_version: &str, kind: &str, len: usize, out: &mut Vec<u
 /// The envelope's trailer: empty `contentEncoding` and `contentType` fields.
 pub const ENVELOPE_END: &[u8] = &[0x1a, 0, 0x22, 0];
 
+/// Returns how many bytes [`write_envelope`] appends.
+pub fn envelope_len(api_version: &str, kind: &str, len: usize) -> usize {
+    let type_meta_len = field_len(api_version.len()) + field_len(kind.len());
+    MAGIC.len() + field_len(type_meta_len) + field_len(len) + ENVELOPE_END.len()
+}
+
 /// Appends field `number`, a message that `write` appends.
 pub fn write_nested<T>(number: u32, out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>) -> T) -> T {
-    write_key(number, WireType::LengthDelimited, out);
     // Most lengths fit in one byte. Making room for a longer one afterwards is cheaper than a sizing pass.
-    out.push(0);
+    write_nested_of_about(0, number, out, write)
+}
+
+/// Like [`write_nested`], but need not move a message of about `expected_len` bytes to make room for its length.
+#[inline]
+fn write_nested_of_about<T>(
+    expected_len: usize,
+    number: u32,
+    out: &mut Vec<u8>,
+    write: impl FnOnce(&mut Vec<u8>) -> T,
+) -> T {
+    write_key(number, WireType::LengthDelimited, out);
+    let len_start = out.len();
+    push_varint(expected_len as u64, out);
     let start = out.len();
     let result = write(out);
-    write_len_before(start, out);
+    write_len(len_start..start, out);
     result
 }
 
-/// Replaces the byte before `start` with the length of what follows it.
-fn write_len_before(start: usize, out: &mut Vec<u8>) {
-    let len = out.len() - start;
-    let extra = encoded_len_varint(len as u64) - 1;
-    if extra == 0 {
-        out[start - 1] = len as u8;
+/// Replaces the bytes of `placeholder` with the length of what follows them.
+fn write_len(placeholder: Range<usize>, out: &mut Vec<u8>) {
+    let len = out.len() - placeholder.end;
+    if len < 0x80 && placeholder.len() == 1 {
+        out[placeholder.start] = len as u8;
         return;
     }
 
-    out.resize(out.len() + extra, 0);
-    out.copy_within(start..start + len, start + extra);
-    encode_varint(len as u64, &mut &mut out[start - 1..]);
+    let start = placeholder.start + encoded_len_varint(len as u64);
+    if start != placeholder.end {
+        out.resize(out.len().max(start + len), 0);
+        out.copy_within(placeholder.end..placeholder.end + len, start);
+        out.truncate(start + len);
+    }
+    encode_varint(len as u64, &mut &mut out[placeholder.start..]);
 }
 
 /// Appends a string field.
@@ -240,10 +263,15 @@ fn write_repeated(number: u32, items: &[Value], list: &List, out: &mut Vec<u8>) 
 fn write_map_entries(number: u32, members: &Fields, map: &Map, out: &mut Vec<u8>) {
     let by_bytes = matches!(map.values().node(), Node::Scalar(ScalarKind::Bytes));
     for (key, value) in members {
-        write_nested(number, out, |out| {
+        // The values of Secrets and ConfigMaps can be large.
+        let text_len = value.as_str().map_or(0, str::len);
+        let len = if by_bytes { text_len / 4 * 3 } else { text_len };
+        write_nested_of_about(key.len() + len, number, out, |out| {
             write_string(1, key, out);
-            if !(by_bytes && value.is_null()) {
+            if !by_bytes {
                 write_single(2, value, map.values(), out);
+            } else if !value.is_null() {
+                write_nested_of_about(len, 2, out, |out| write_content(value, map.values(), out));
             }
         });
     }

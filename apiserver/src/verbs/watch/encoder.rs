@@ -58,6 +58,10 @@ impl EventEncoder {
         }
     }
 
+    pub fn sends_whole_objects(&self) -> bool {
+        self.first_format.renderer.view() == negotiate::View::Object
+    }
+
     /// A chunk has one format, so a rendered first event gets a chunk of its own.
     pub fn limits(&self) -> ChunkLimits {
         if self.is_verbatim || self.has_sent_event {
@@ -118,6 +122,10 @@ impl Format for RenderedFormat {
     }
 
     fn line(&self, kind: EventType, object: &Object, out: &mut Vec<u8>) {
+        if self.renderer.format() == negotiate::Format::Protobuf {
+            let write_head = |len, out: &mut Vec<u8>| protobuf::write_frame_head(kind.as_str(), len, out);
+            return self.renderer.write_protobuf(object, out, write_head);
+        }
         write_event(kind.as_str(), self.renderer.format(), out, |out| {
             self.renderer.write_single(object, self.columns, clock::unix_now(), out);
         });
@@ -128,7 +136,12 @@ impl Format for RenderedFormat {
 fn write_event(kind: &str, format: negotiate::Format, out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
     match format {
         negotiate::Format::Json | negotiate::Format::Yaml => {}
-        negotiate::Format::Protobuf => return protobuf::encode_frame(kind, out, write),
+        negotiate::Format::Protobuf => {
+            let mut object = Vec::new();
+            write(&mut object);
+            protobuf::write_frame_head(kind, object.len(), out);
+            return out.append(&mut object);
+        }
         negotiate::Format::Cbor => {
             let mut json = Vec::new();
             write_event(kind, negotiate::Format::Json, &mut json, write);

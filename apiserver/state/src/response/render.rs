@@ -289,11 +289,7 @@ impl Renderer {
     /// Appends a standalone object, for a GET or a watch event.
     pub fn write_single(&self, object: &Object, columns: Columns, now_unix: i64, out: &mut Vec<u8>) {
         if self.format == Format::Protobuf {
-            let (api_version, kind) = self.type_meta();
-            let message = self.message(object);
-            let len = message.encoded_len();
-            out.reserve(len + 128);
-            return kuorum_schema::protobuf::write_envelope(api_version, kind, len, out, |out| message.write(out));
+            return self.write_protobuf(object, out, |_, _| {});
         }
 
         match self.view {
@@ -307,6 +303,16 @@ impl Renderer {
             }
             View::PartialObjectMetadata | View::PartialObjectMetadataList => self.write_item(object, now_unix, out),
         }
+    }
+
+    /// Appends an object's message in its envelope. `write_head` is called first, with the length of both.
+    pub fn write_protobuf(&self, object: &Object, out: &mut Vec<u8>, write_head: impl FnOnce(usize, &mut Vec<u8>)) {
+        let (api_version, kind) = self.type_meta();
+        let message = self.message(object);
+        let len = message.encoded_len();
+        out.reserve(len + 128);
+        write_head(kuorum_schema::protobuf::envelope_len(api_version, kind, len), out);
+        kuorum_schema::protobuf::write_envelope(api_version, kind, len, out, |out| message.write(out));
     }
 
     /// Like [`Renderer::write_single`], for an object that is not stored (a bookmark).
