@@ -5,6 +5,7 @@ pub mod apply;
 pub mod create;
 pub mod delete;
 pub mod delete_collection;
+pub mod density;
 pub mod get;
 mod holds;
 pub mod list;

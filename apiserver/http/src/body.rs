@@ -136,8 +136,15 @@ impl Body {
     fn poll_part(&mut self, cx: &mut Context<'_>) -> Poll<Option<io::Result<BodyPart>>> {
         match &mut self.0 {
             Inner::Stream(stream) => stream.as_mut().poll_next(cx).map_ok(BodyPart::from),
-            Inner::Parts(parts) => Poll::Ready(parts.next().map(Ok)),
-            _ => Poll::Ready(self.next_ready().map(|bytes| Ok(bytes.into()))),
+            _ => Poll::Ready(self.next_ready_part().map(Ok)),
+        }
+    }
+
+    /// Like [`Body::next_ready`], without copying what a part shares with the cache.
+    pub fn next_ready_part(&mut self) -> Option<BodyPart> {
+        match &mut self.0 {
+            Inner::Parts(parts) => parts.next(),
+            _ => self.next_ready().map(BodyPart::from),
         }
     }
 

@@ -4,25 +4,25 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, VARY};
 use http::{HeaderMap, HeaderValue};
 use kuorum_apiserver_http::body::delivery::SendLimits;
+use kuorum_apiserver_http::body::part::BodyPart;
 use kuorum_apiserver_http::body::{Body, Payload};
 use kuorum_apiserver_http::response::Response;
-use kuorum_apiserver_http::response::gzip::{Encoder, accepts_gzip};
+use kuorum_apiserver_http::response::gzip::{Encoder, PART_BYTES, accepts_gzip};
 use kuorum_apiserver_overload::cpu_isolation;
 use kuorum_apiserver_state::context::ReceivedRequest;
 use kuorum_schema::features::Gate;
 
 use super::Stage;
+use crate::verbs::density::Dense;
 
 /// Smaller bodies are not worth the CPU.
 const COMPRESS_BYTES_MIN: u64 = 128 * 1024;
 /// Size of the input chunks.
 const CHUNK_BYTES: usize = 64 * 1024;
-/// Compressed data is sent in parts of this size, each of which may cost two thread switches.
-const PART_BYTES: usize = 128 * 1024;
 /// Approximate memory use of an encoder.
 const ENCODER_BYTES: usize = 512 << 10;
 
@@ -45,7 +45,8 @@ fn compress(request_headers: &HeaderMap, response: &mut Response) {
     let small = http_body::Body::size_hint(body)
         .upper()
         .is_some_and(|n| n <= COMPRESS_BYTES_MIN);
-    if small || body.is_open_ended() || headers.contains_key(CONTENT_ENCODING) || !accepts_gzip(request_headers) {
+    let is_useless = small || response.extensions().get::<Dense>().is_some();
+    if is_useless || body.is_open_ended() || headers.contains_key(CONTENT_ENCODING) || !accepts_gzip(request_headers) {
         return;
     }
 
@@ -70,9 +71,9 @@ fn compress(request_headers: &HeaderMap, response: &mut Response) {
     }
 
     *response.body_mut() = Body::pull(Gzip {
-        current: Bytes::new(),
+        current: Bytes::new().into(),
         input: head.into_iter(),
-        rest: Some(body),
+        rest: body,
         encoder: Some(Encoder::default()),
     });
 
@@ -85,19 +86,10 @@ fn compress(request_headers: &HeaderMap, response: &mut Response) {
 /// Compresses a body lazily. Yields an empty part if the time slice ends before there is any output.
 struct Gzip {
     /// The remainder of the input part that is being compressed.
-    current: Bytes,
+    current: BodyPart,
     input: std::vec::IntoIter<Bytes>,
-    rest: Option<Body>,
+    rest: Body,
     encoder: Option<Encoder>,
-}
-
-impl Gzip {
-    fn next_input(&mut self) -> Option<Bytes> {
-        if self.current.is_empty() {
-            self.current = self.input.next().or_else(|| self.rest.as_mut()?.next_ready())?;
-        }
-        Some(self.current.split_to(self.current.len().min(CHUNK_BYTES)))
-    }
 }
 
 impl Iterator for Gzip {
@@ -105,12 +97,21 @@ impl Iterator for Gzip {
 
     fn next(&mut self) -> Option<Bytes> {
         loop {
-            let Some(part) = self.next_input() else {
-                return Some(self.encoder.take()?.finish().into());
-            };
+            if !self.current.has_remaining() {
+                match self.input.next().map(BodyPart::from).or_else(|| self.rest.next_ready_part()) {
+                    Some(part) => self.current = part,
+                    None => return Some(self.encoder.take()?.finish().into()),
+                }
+            }
 
             let encoder = self.encoder.as_mut()?;
-            encoder.write(&part);
+            let mut bytes = 0;
+            while bytes < CHUNK_BYTES && self.current.has_remaining() {
+                let len = self.current.chunk().len().min(CHUNK_BYTES);
+                encoder.write(&self.current.chunk()[..len]);
+                self.current.advance(len);
+                bytes += len;
+            }
             if encoder.output.len() >= PART_BYTES {
                 let next = Vec::with_capacity(PART_BYTES + CHUNK_BYTES);
                 return Some(std::mem::replace(&mut encoder.output, next).into());
@@ -132,18 +133,6 @@ mod tests {
         let mut h = HeaderMap::new();
         h.insert(ACCEPT_ENCODING, HeaderValue::from_static(encoding));
         h
-    }
-
-    #[test]
-    fn base64_shrinks_to_about_three_quarters() {
-        use base64::Engine;
-        let noise: Vec<u8> = std::iter::repeat_with(rand::random).take(300_000).collect();
-        let mut response = http::Response::new(Body::full(base64::engine::general_purpose::STANDARD.encode(noise)));
-        compress(&accept_encoding("gzip"), &mut response);
-        let sent: usize = std::iter::from_fn(|| response.body_mut().next_ready())
-            .map(|part| part.len())
-            .sum();
-        assert!(sent < 320_000, "{sent}");
     }
 
     #[test]

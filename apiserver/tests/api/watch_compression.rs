@@ -1,4 +1,4 @@
-//! gzip for watches that begin with a streamed list.
+//! gzip for lists, and for watches that begin with a streamed list.
 
 use std::io::Write;
 
@@ -9,6 +9,9 @@ use kuorum_apiserver_access::auth::ClientConnection;
 use kuorum_apiserver_http::body::{Body, Payload};
 use kuorum_schema::features::Release;
 use kuorum_schema::{Value, json};
+use rand::SeedableRng;
+use rand::distr::{Alphanumeric, SampleString};
+use rand::rngs::StdRng;
 
 use crate::harness::{CONFIG_MAPS, Server, TIMEOUT, config_map, emulating};
 use crate::machinery_gates::{STREAMED_LIST, with_gate};
@@ -105,4 +108,30 @@ async fn only_a_streamed_list_is_compressed_and_only_with_the_gate() {
         assert_eq!(head.headers.get("content-encoding").is_some_and(|name| name == "gzip"), is_compressed, "{case}");
         assert_eq!(first.starts_with(b"{"), !is_compressed, "{case}");
     }
+}
+
+#[tokio::test]
+async fn only_a_list_whose_bytes_are_all_dense_goes_uncompressed() {
+    let server = Server::with_config(emulating(Release::LATEST)).await;
+    let random = &mut StdRng::seed_from_u64(1);
+    let create = async |name: String, text: String| {
+        let labels = json!({"group": &name[..1]});
+        let object = json!({"metadata": {"name": name, "labels": labels}, "data": {"k": text}});
+        server.post(CONFIG_MAPS, &object).await.is(201);
+    };
+    let is_compressed =
+        async |query: &str| watch(&server, query, "gzip").await.headers().contains_key("content-encoding");
+
+    for number in 0..8 {
+        create(format!("a{number}"), Alphanumeric.sample_string(random, 100_000)).await;
+    }
+    assert!(!is_compressed("").await && !is_compressed(STREAMED_LIST).await);
+    // A filter could select the few other objects.
+    assert!(is_compressed(&format!("{STREAMED_LIST}&labelSelector=group")).await);
+
+    for number in 0..4 {
+        create(format!("b{number}"), "0123456789".repeat(10_000)).await;
+    }
+    assert!(is_compressed("").await && is_compressed(STREAMED_LIST).await);
+    assert!(!is_compressed("labelSelector=group=a").await);
 }

@@ -128,6 +128,13 @@ impl Watcher {
         self.initial.as_ref()
     }
 
+    /// Returns the objects that are still to be sent as initial events. It has none if a filter selects among them, which
+    /// may be slow.
+    pub fn unfiltered_initial(&self) -> impl Iterator<Item = Arc<Object>> {
+        let mut cursor = self.initial.clone().filter(|_| self.selection.filter.is_none());
+        std::iter::from_fn(move || cursor.as_mut()?.next_object().cloned())
+    }
+
     /// Returns whether the initial objects are read from the store, in which case their number is unknown.
     pub fn reads_initial_from_store(&self) -> bool {
         self.later_batches.is_some()

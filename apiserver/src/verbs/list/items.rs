@@ -6,6 +6,8 @@ use kuorum_cache::{Object, SnapshotCursor};
 use kuorum_schema::Value;
 use serde::Serialize;
 
+use crate::verbs::density;
+
 /// `metadata` of a list, fields in the order of the Go type.
 #[derive(Default, Serialize)]
 pub struct ListMeta {
@@ -63,6 +65,13 @@ impl Items {
                 std::iter::from_fn(|| Some(size(cursor.next_object()?))).sum()
             }
             Items::Selected(objects) => objects.as_slice().iter().map(|object| size(object)).sum(),
+        }
+    }
+
+    pub(super) fn are_dense(&self) -> bool {
+        match self {
+            Items::Range(_) => density::are_dense(self.clone()),
+            Items::Selected(objects) => density::are_dense(objects.as_slice().iter().cloned()),
         }
     }
 

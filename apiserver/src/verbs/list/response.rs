@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use kuorum_apiserver_http::audit;
-use kuorum_apiserver_http::request::negotiate::Format;
+use kuorum_apiserver_http::request::negotiate::{Format, View};
 use kuorum_apiserver_http::response::gzip::accepts_gzip;
 use kuorum_apiserver_http::response::{Response, respond};
 use kuorum_apiserver_http::status::ApiError;
@@ -19,6 +19,7 @@ use super::items::{Items, ListMeta};
 use super::streamed::{self, LaterPage};
 use super::token::ContinueToken;
 use super::{Page, Query};
+use crate::verbs::density::Dense;
 
 /// A larger list is encoded in the executor's pool unless it is compact JSON, because that takes over a millisecond.
 const ENCODED_ON_WORKER_BYTES_MAX: usize = 64 << 10;
@@ -85,6 +86,7 @@ impl LaterPages {
 fn encode(request: &ResourceRequest<'_>, renderer: Renderer, page: Page) -> Response {
     let meta = page.meta();
     let Page { items, mut holds, .. } = page;
+    let is_dense = accepts_gzip(request.headers) && renderer.view() == View::Object && items.are_dense();
     let list = ListEncoder::new(renderer, items, meta);
 
     let accept = &request.accept;
@@ -92,7 +94,7 @@ fn encode(request: &ResourceRequest<'_>, renderer: Renderer, page: Page) -> Resp
         Format::Json if !accept.pretty => (0, list.into_body()),
         Format::Protobuf => {
             let list = list.into_protobuf();
-            (list.unshared_bytes(), list.into_body(accepts_gzip(request.headers)))
+            (list.unshared_bytes(), list.into_body())
         }
         // An audit event needs the list as compact JSON, from which the response is then converted.
         _ if list.is_empty() || audit::wants_response_object() => {
@@ -104,5 +106,9 @@ fn encode(request: &ResourceRequest<'_>, renderer: Renderer, page: Page) -> Resp
     };
 
     holds.add_encoder(encoder_bytes);
-    holds.attach(request, respond::with_body(StatusCode::OK, body, accept.format.content_type()))
+    let mut response = respond::with_body(StatusCode::OK, body, accept.format.content_type());
+    if is_dense {
+        response.extensions_mut().insert(Dense);
+    }
+    holds.attach(request, response)
 }

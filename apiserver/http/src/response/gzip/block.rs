@@ -1,4 +1,6 @@
-//! Collects literals and matches, and writes them as a DEFLATE block with dynamic Huffman codes (RFC 1951, 3.2.7).
+//! Writes DEFLATE blocks (RFC 1951): literals and matches with Huffman codes, or bytes that are stored as they are.
+
+use std::sync::LazyLock;
 
 use super::huffman::{self, BitWriter, Code};
 
@@ -11,7 +13,21 @@ const LENGTH_MAX: usize = 258;
 /// Two symbols and their extra bits.
 const MATCH_BYTES_MAX: usize = 6;
 /// The header, the end, and the spare bytes of a [`BitWriter`].
-pub const FRAMING_BYTES_MAX: usize = 256;
+const FRAMING_BYTES_MAX: usize = 256;
+
+/// For fewer literals and matches, the header of dynamic codes takes more than they save. Such a block has an object's
+/// metadata between two dense values.
+const DYNAMIC_SYMBOLS_MIN: usize = 512;
+
+/// The codes of literals and of distances that need no header (RFC 1951, 3.2.6). Two symbols of each are never used.
+static FIXED_CODES: LazyLock<([Code; LITERAL_SYMBOLS + 2], [Code; DISTANCE_SYMBOLS + 2])> = LazyLock::new(|| {
+    let length = |symbol| match symbol {
+        144..=255 => 9,
+        256..=279 => 7,
+        _ => 8,
+    };
+    (huffman::with_lengths(std::array::from_fn(length)), huffman::with_lengths([5; _]))
+});
 
 #[derive(Default)]
 pub struct Block {
@@ -88,16 +104,30 @@ impl Block {
             return;
         }
 
-        let (literal_counts, distance_counts) = self.count_symbols();
-        let literal_codes = huffman::codes(literal_counts);
-        let distance_codes = huffman::codes(distance_counts);
-        let literal_bits: u32 = (0..END_OF_BLOCK)
-            .map(|byte| literal_counts[byte] * literal_codes[byte].len)
-            .sum();
         let start = output.len();
-        output.resize(start + literal_bits as usize / 8 + MATCH_BYTES_MAX * self.matches.len() + FRAMING_BYTES_MAX, 0);
+        let mut make_room = |literal_bits: usize| {
+            output.resize(start + literal_bits / 8 + MATCH_BYTES_MAX * self.matches.len() + FRAMING_BYTES_MAX, 0);
+        };
+        let len = if self.literals.len() + self.matches.len() < DYNAMIC_SYMBOLS_MIN {
+            make_room(9 * self.literals.len());
+            let mut out = BitWriter::new(&mut output[start..]);
+            out.write(Code::new(0b010, 3));
+            let (literal_codes, distance_codes) = &*FIXED_CODES;
+            self.encode(literal_codes, distance_codes, out)
+        } else {
+            let (literal_counts, distance_counts) = self.count_symbols();
+            let literal_codes = huffman::codes(literal_counts);
+            let distance_codes = huffman::codes(distance_counts);
+            make_room(
+                (0..END_OF_BLOCK)
+                    .map(|byte| (literal_counts[byte] * literal_codes[byte].len) as usize)
+                    .sum(),
+            );
+            let mut out = BitWriter::new(&mut output[start..]);
+            write_header(&literal_codes, &distance_codes, &mut out);
+            self.encode(&literal_codes, &distance_codes, out)
+        };
 
-        let len = self.encode(&literal_codes, &distance_codes, BitWriter::new(&mut output[start..]));
         output.truncate(start + len);
         self.literals.clear();
         self.matches.clear();
@@ -116,8 +146,7 @@ impl Block {
         (literals, distances)
     }
 
-    fn encode(&self, literal_codes: &[Code; LITERAL_SYMBOLS], distance_codes: &[Code], mut out: BitWriter) -> usize {
-        write_header(literal_codes, distance_codes, &mut out);
+    fn encode<const N: usize>(&self, literal_codes: &[Code; N], distance_codes: &[Code], mut out: BitWriter) -> usize {
         let mut written = 0;
         for &Match { position, length, distance } in &self.matches {
             write_literals(&self.literals[written..position as usize], literal_codes, &mut out);
@@ -130,8 +159,18 @@ impl Block {
     }
 }
 
+/// Appends `bytes` in stored blocks. `output` must end at a byte boundary, as it does after each block.
+pub fn write_stored(bytes: &[u8], output: &mut Vec<u8>) {
+    for block in bytes.chunks(u16::MAX.into()) {
+        let len = block.len() as u16;
+        output.push(0);
+        output.extend([len, !len].map(u16::to_le_bytes).as_flattened());
+        output.extend_from_slice(block);
+    }
+}
+
 #[inline(always)]
-pub fn write_header(literal_codes: &[Code], distance_codes: &[Code], out: &mut BitWriter) {
+fn write_header(literal_codes: &[Code], distance_codes: &[Code], out: &mut BitWriter) {
     // Dynamic codes, and the size of each alphabet: literals, distances, and the lengths of their codes.
     let sizes = Code::new(literal_codes.len() as u32 - 257, 5).then(Code::new(distance_codes.len() as u32 - 1, 5));
     out.write(Code::new(0b100, 3).then(sizes).then(Code::new(15, 4)));
@@ -145,7 +184,7 @@ pub fn write_header(literal_codes: &[Code], distance_codes: &[Code], out: &mut B
 }
 
 /// Ends a block with an empty stored one, which leads to a byte boundary. Returns the size of both.
-pub fn write_end(literal_codes: &[Code], mut out: BitWriter) -> usize {
+fn write_end(literal_codes: &[Code], mut out: BitWriter) -> usize {
     out.write(literal_codes[END_OF_BLOCK].then(Code::new(0, 3)));
     out.pad_to_byte();
     out.write(Code::new(0xffff_0000, 32));
@@ -153,7 +192,7 @@ pub fn write_end(literal_codes: &[Code], mut out: BitWriter) -> usize {
 }
 
 #[inline(always)]
-fn write_literals(literals: &[u8], codes: &[Code; LITERAL_SYMBOLS], out: &mut BitWriter) {
+fn write_literals<const N: usize>(literals: &[u8], codes: &[Code; N], out: &mut BitWriter) {
     let code = |byte: u8| codes[usize::from(byte)];
     let (groups, rest) = literals.as_chunks();
     for &[a, b, c, d] in groups {

@@ -2,62 +2,88 @@
 
 use flate2::Crc;
 
-use super::base64_block;
-use super::block::Block;
-use super::matcher::Matcher;
+use super::block::{self, Block};
+use super::matcher::{Matcher, Token};
 use super::{GZIP_HEAD, gzip_tail};
 
 /// In a smaller block, the codes would take a notable share of both the size and the time.
 const BLOCK_BYTES: usize = 80 << 10;
+/// Go's decoder holds back what it has read until this arrives.
+const EMPTY_BLOCK: [u8; 5] = [0, 0, 0, 0xff, 0xff];
 
 /// Compresses input that arrives in pieces. Its memory grows with the largest piece.
 pub struct Encoder {
     /// What has been encoded and not been taken.
     pub output: Vec<u8>,
-    matcher: Matcher,
-    block: Block,
+    /// Exists from a [`Encoder::write`] until the next [`Encoder::flush`].
+    compressor: Option<Box<(Matcher, Block)>>,
     crc: Crc,
 }
 
 impl Default for Encoder {
     fn default() -> Self {
-        Encoder {
-            output: GZIP_HEAD.into(),
-            matcher: Matcher::new(),
-            block: Block::default(),
-            crc: Crc::new(),
-        }
+        Encoder { output: GZIP_HEAD.into(), compressor: None, crc: Crc::new() }
     }
 }
 
 impl Encoder {
     pub fn write(&mut self, input: &[u8]) {
         self.crc.update(input);
-        if base64_block::is_random_base64(input) {
-            self.block.flush(&mut self.output);
-            if base64_block::append(input, &mut self.output) {
-                // The matcher would misjudge a distance across these bytes.
-                return self.matcher.reset();
-            }
+        let (matcher, block) =
+            &mut **(self.compressor).get_or_insert_with(|| Box::new((Matcher::new(), Block::default())));
+        matcher.parse(input, |token| encode(token, block, &mut self.output));
+        if block.memory_bytes() >= BLOCK_BYTES {
+            block.flush(&mut self.output);
         }
+    }
 
-        self.matcher.parse(input, &mut self.block);
-        if self.block.memory_bytes() >= BLOCK_BYTES {
-            self.block.flush(&mut self.output);
-        }
+    /// Like [`Encoder::write`], without compression.
+    pub fn store(&mut self, input: &[u8]) {
+        self.crc.update(input);
+        self.end_compression();
+        self.output.reserve(input.len() + 2 * EMPTY_BLOCK.len());
+        block::write_stored(input, &mut self.output);
+    }
+
+    /// Returns the output, from which a client can decode all input so far. The encoder keeps only a checksum.
+    pub fn flush(&mut self) -> Vec<u8> {
+        self.end_compression();
+        self.output.extend(EMPTY_BLOCK);
+        std::mem::take(&mut self.output)
     }
 
     /// Ends the stream, and returns the output that has not been taken.
     pub fn finish(mut self) -> Vec<u8> {
-        self.block.flush(&mut self.output);
+        self.end_compression();
         self.output.extend(gzip_tail(&self.crc));
         self.output
+    }
+
+    fn end_compression(&mut self) {
+        if let Some(compressor) = self.compressor.take() {
+            let (mut matcher, mut block) = *compressor;
+            encode(matcher.finish(), &mut block, &mut self.output);
+            block.flush(&mut self.output);
+        }
+    }
+}
+
+#[inline]
+fn encode(token: Token<'_>, block: &mut Block, output: &mut Vec<u8>) {
+    match token {
+        Token::Literals(bytes) => block.push_literals(bytes),
+        Token::Match { length, distance } => block.push_match(length, distance),
+        // Codes would save a quarter of Base64, but Go reads a stored block many times faster.
+        Token::Dense(bytes) => {
+            block.flush(output);
+            block::write_stored(bytes, output);
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::io::Read;
+    use std::io::{Read, Write};
 
     use base64::prelude::{BASE64_STANDARD, Engine};
     use rand::rngs::StdRng;
@@ -86,7 +112,7 @@ mod tests {
     }
 
     fn any_part(random: &mut StdRng) -> Vec<u8> {
-        let len = random.random_range(0..24_000) >> [0, 0, 5, 12][random.random_range(0..4)];
+        let len = random.random_range(0..80_000) >> [0, 0, 5, 12][random.random_range(0..4)];
         let noise = noise(random, len);
         match random.random_range(0..6) {
             0 => br#"{"kind":"Secret"}"#.repeat(len / 10),
@@ -98,16 +124,16 @@ mod tests {
                 .iter()
                 .flat_map(|byte| [*byte | 0xc0, random.random::<u32>().leading_zeros() as u8])
                 .collect(),
-            // Every byte has a code, and too many others overflow the block.
-            4 => BASE64_STANDARD.encode(&noise).bytes().chain(0..=255).collect(),
-            _ => [&noise[..len / 2], BASE64_STANDARD.encode(&noise).as_bytes()].concat(),
+            // Dense data with a match in it.
+            4 => [&noise[..], &noise[len - len.min(50)..], &noise].concat(),
+            _ => BASE64_STANDARD.encode(&noise).into(),
         }
     }
 
     #[test]
-    fn any_sequence_of_text_and_base64_is_restored() {
+    fn any_sequence_of_text_and_dense_data_is_restored() {
         let random = &mut StdRng::seed_from_u64(1);
-        for count in 0..40 {
+        for count in 0..25 {
             let parts: Vec<_> = (0..count).map(|_| any_part(random)).collect();
             round_trip(parts.iter().map(Vec::as_slice));
         }
@@ -136,20 +162,57 @@ mod tests {
     }
 
     #[test]
-    fn only_base64_without_repetitions_gets_the_fixed_code() {
+    fn only_long_runs_without_a_match_are_stored() {
         let random = &mut StdRng::seed_from_u64(2);
-        let noise = noise(random, 24_000);
-        let text = BASE64_STANDARD.encode(&noise);
-        let encode = |input: &[u8]| {
-            let mut block = Vec::new();
-            (base64_block::is_random_base64(input) && base64_block::append(input, &mut block)).then_some(block)
+        let mut ratio = |run_bytes: usize| {
+            let head = br#"{"kind":"Secret","apiVersion":"v1","data":{"key":""#.repeat(5);
+            let mut object = || [&head, BASE64_STANDARD.encode(noise(random, run_bytes / 4 * 3)).as_bytes()].concat();
+            let list: Vec<u8> = (0..400_000 / run_bytes).flat_map(|_| object()).collect();
+            100 * round_trip(list.chunks(5000)) / list.len()
         };
-        assert!(encode(text.as_bytes()).unwrap().len() < noise.len() + noise.len() / 40);
+        assert!(ratio(3000) < 80 && ratio(8000) > 95 && (98..=100).contains(&ratio(100_000)));
+    }
 
-        let hex: String = noise.iter().map(|byte| format!("{byte:02x}")).collect();
-        let half_binary = [&noise[..15_000], &text.as_bytes()[..17_000]].concat();
-        for other in [text[..2000].repeat(16).as_bytes(), hex.as_bytes(), &noise, &half_binary] {
-            assert!(encode(other).is_none());
+    #[test]
+    fn text_after_dense_data_is_compressed_again() {
+        let random = &mut StdRng::seed_from_u64(5);
+        let text: String = (0..20_000)
+            .map(|n| format!(r#"{{"name":"web-{n}","phase":"Running"}}"#))
+            .collect();
+        assert!(round_trip([&noise(random, 1 << 20), text.as_bytes()]) < (1 << 20) + text.len() / 8);
+    }
+
+    #[test]
+    fn copies_of_a_dense_value_are_found_after_other_dense_data() {
+        let random = &mut StdRng::seed_from_u64(7);
+        for len in [1000, 4099, 10_000, 20_001] {
+            let copies = noise(random, len).repeat((2 << 20) / len);
+            let size = round_trip([&*noise(random, 1 << 20)].into_iter().chain(copies.chunks(len)));
+            assert!(size < (1 << 20) + copies.len() / 2, "{len}: {size}");
         }
+    }
+
+    #[test]
+    fn all_input_can_be_decoded_after_each_flush() {
+        let random = &mut StdRng::seed_from_u64(6);
+        let mut encoder = Encoder::default();
+        let mut decoder = flate2::write::GzDecoder::new(Vec::new());
+        for _ in 0..30 {
+            let parts: Vec<_> = (0..random.random_range(0..4)).map(|_| any_part(random)).collect();
+            for part in &parts {
+                if random.random() {
+                    encoder.write(part)
+                } else {
+                    encoder.store(part)
+                }
+            }
+
+            let output = encoder.flush();
+            assert!(output.ends_with(&EMPTY_BLOCK) && encoder.compressor.is_none());
+            decoder.write_all(&output).and_then(|()| decoder.flush()).unwrap();
+            assert!(std::mem::take(decoder.get_mut()) == parts.concat());
+        }
+        decoder.write_all(&encoder.finish()).unwrap();
+        assert!(decoder.finish().unwrap().is_empty());
     }
 }

@@ -1,24 +1,47 @@
 //! Finds the repetitions in a list, whose objects mostly repeat the previous one between a few names and times.
 //!
 //! It therefore tries the distance of the last match first, and indexes no position within a match. Where nothing
-//! matches, as in compressed data, its steps grow.
+//! matches, its steps grow.
 
 use kuorum_schema::common_prefix_len;
 
-use super::block::Block;
-
-const DISTANCE_MAX: usize = 32 << 10;
+pub const DISTANCE_MAX: usize = 32 << 10;
 /// The larger the window, the less often its end is moved to the front.
 const WINDOW_BYTES: usize = 5 * DISTANCE_MAX;
 /// A shorter match saves little, and often hides a long one.
 const MATCH_BYTES_MIN: usize = 6;
 const HASH_BITS: u32 = 13;
-/// The step grows by one byte after this many positions without a match.
-const MISSES_PER_STEP: usize = 32;
+/// The step grows by one byte for so many bytes without a match.
+const BYTES_PER_STEP: usize = 128;
+/// With larger steps, the end of dense data could go unnoticed for long.
+const STEP_MAX: usize = 512;
+/// After so many bytes without a match, the data counts as dense. Go's encoder also stores values from about this size.
+const DENSE_BYTES: usize = 4 << 10;
+
+/// A stretch of the input.
+pub enum Token<'w> {
+    Literals(&'w [u8]),
+    /// Literals from a long run without a match, such as compressed or encrypted data, or its Base64.
+    Dense(&'w [u8]),
+    Match {
+        length: usize,
+        distance: usize,
+    },
+}
 
 pub struct Matcher {
     /// The latest input.
     window: Vec<u8>,
+    /// The index in the window up to which the input has become tokens.
+    parsed: usize,
+    search: Search,
+}
+
+struct Search {
+    /// The index in the window at which the search goes on.
+    next: usize,
+    /// The bytes since the last match.
+    unmatched: usize,
     /// The position in the stream at which the window begins. Positions wrap, because a match is verified anyway.
     offset: u16,
     /// The latest position of each hash.
@@ -28,68 +51,94 @@ pub struct Matcher {
 
 impl Matcher {
     pub fn new() -> Self {
+        let positions = Box::new([0; _]);
         Matcher {
             window: Vec::with_capacity(WINDOW_BYTES),
-            offset: 0,
-            positions: Box::new([0; _]),
-            last_distance: 0,
+            parsed: 0,
+            search: Search {
+                next: 0,
+                unmatched: 0,
+                offset: 0,
+                positions,
+                last_distance: 0,
+            },
         }
     }
 
-    /// Adds `input` to the block, as literals and matches.
-    pub fn parse(&mut self, input: &[u8], block: &mut Block) {
+    /// Turns `input` into tokens. Literals at its end wait for the next input, which shows whether they are dense.
+    pub fn parse(&mut self, input: &[u8], mut emit: impl FnMut(Token<'_>)) {
         self.make_room(input.len());
-        let mut parsed = self.window.len();
         self.window.extend_from_slice(input);
 
-        while let Some((found, distance)) = self.find_match(parsed) {
-            let window = &self.window;
+        while let Some(distance) = self.search.find_match(&self.window) {
+            let (window, found) = (&self.window, self.search.next);
             // The search takes steps, so the match may begin before the place where it was found.
-            let preceding = (parsed.max(distance)..found)
+            let preceding = (self.parsed.max(distance)..found)
                 .rev()
                 .take_while(|at| window[*at] == window[at - distance]);
             let start = found - preceding.count();
             let end = found + common_prefix_len(&window[found..], &window[found - distance..]);
-            block.push_literals(&window[parsed..start]);
-            block.push_match(end - start, distance);
-            parsed = end;
-            self.last_distance = distance;
+            emit(self.literals(start));
+            emit(Token::Match { length: end - start, distance });
+            (self.parsed, self.search.next, self.search.unmatched) = (end, end, 0);
         }
-        block.push_literals(&self.window[parsed..]);
+        if self.is_dense() {
+            self.search.next = self.search.next.max(self.window.len());
+            emit(self.literals(self.window.len()));
+        }
     }
 
-    /// Lets no match refer to the earlier input.
-    pub fn reset(&mut self) {
-        self.window.clear();
+    /// Returns the literals that are still waiting. No input may follow.
+    pub fn finish(&mut self) -> Token<'_> {
+        self.literals(self.window.len())
+    }
+
+    fn literals(&mut self, end: usize) -> Token<'_> {
+        let bytes = &self.window[std::mem::replace(&mut self.parsed, end)..end];
+        if self.is_dense() {
+            Token::Dense(bytes)
+        } else {
+            Token::Literals(bytes)
+        }
+    }
+
+    fn is_dense(&self) -> bool {
+        self.search.unmatched >= DENSE_BYTES
     }
 
     fn make_room(&mut self, bytes: usize) {
         if self.window.len() + bytes > WINDOW_BYTES {
-            let unreachable = self.window.len().saturating_sub(DISTANCE_MAX);
+            let unreachable = self.window.len().saturating_sub(DISTANCE_MAX).min(self.parsed);
             self.window.drain(..unreachable);
-            self.offset = self.offset.wrapping_add(unreachable as u16);
+            self.parsed -= unreachable;
+            self.search.next -= unreachable;
+            self.search.offset = self.search.offset.wrapping_add(unreachable as u16);
         }
     }
+}
 
-    /// Returns the index and the distance of the next match.
-    fn find_match(&mut self, start: usize) -> Option<(usize, usize)> {
-        let window = &*self.window;
-        let mut at = start;
-        let mut misses = 0;
-
+impl Search {
+    /// Advances `next` to a match, and returns its distance.
+    #[inline]
+    fn find_match(&mut self, window: &[u8]) -> Option<usize> {
         loop {
+            let at = self.next;
             let wanted = prefix(window, at)?;
             let position = self.offset.wrapping_add(at as u16);
-            let previous = std::mem::replace(&mut self.positions[hash(wanted)], position);
-            let indexed = position.wrapping_sub(previous);
+            let slot = hash(wanted);
+            let indexed = position.wrapping_sub(std::mem::replace(&mut self.positions[slot], position));
             for distance in [self.last_distance, indexed.into()] {
                 if prefix(window, at.wrapping_sub(distance)) == Some(wanted) && (1..=DISTANCE_MAX).contains(&distance) {
-                    return Some((at, distance));
+                    self.last_distance = distance;
+                    return Some(distance);
                 }
             }
 
-            misses += 1;
-            at += 1 + misses / MISSES_PER_STEP;
+            // Equal steps could fall between those of the previous object forever.
+            let step = STEP_MAX.min(self.unmatched / BYTES_PER_STEP);
+            let step = 1 + step - (slot & 15).min(step / 4);
+            self.next += step;
+            self.unmatched += step;
         }
     }
 }
