@@ -1,11 +1,12 @@
 //! Writes objects as YAML like `sigs.k8s.io/yaml`: keys in natural order, lists at the indentation of their key,
 //! strings unquoted where unambiguous, and multi-line strings as blocks.
 
+use std::cmp::Ordering;
 use std::sync::Arc;
 
-use crate::Value;
 use crate::codec::shallow::{self, Shallow};
 use crate::value::Key;
+use crate::{Value, common_prefix_len};
 
 /// Returns `value` as a YAML document with a final newline.
 pub fn write(value: &Value) -> String {
@@ -105,7 +106,7 @@ impl Writer {
         let rest = match value {
             Shallow::Map => {
                 let mut members = shallow::members(&self.json, offset);
-                members.sort_by(|(a, _), (b, _)| natural_order(a).cmp(natural_order(b)));
+                members.sort_by(|(a, _), (b, _)| compare_keys(a, b));
                 Rest::Mapping(members.into_iter())
             }
             Shallow::List => Rest::Sequence { offset },
@@ -143,8 +144,8 @@ fn write_leaf(out: &mut String, value: &Value) {
 
 /// Returns whether the string has several lines that a literal block preserves.
 fn is_block(s: &str) -> bool {
-    let has_outer_space = s.starts_with([' ', '\n']) || s.contains(" \n") || s.ends_with(' ');
-    s.contains('\n') && !has_outer_space && s.chars().all(|c| c == '\n' || is_printable(c))
+    let has_outer_space = || s.starts_with([' ', '\n']) || s.contains(" \n") || s.ends_with(' ');
+    s.contains('\n') && !has_outer_space() && s.chars().all(|c| c == '\n' || is_printable(c))
 }
 
 fn is_printable(c: char) -> bool {
@@ -152,9 +153,11 @@ fn is_printable(c: char) -> bool {
 }
 
 fn write_inline_string(out: &mut String, s: &str) {
-    if resolves_to_non_string(s) || !s.chars().all(is_printable) {
+    // Most strings have no space, control character or Unicode. Without an early exit, the test is vectorized.
+    let is_word = s.bytes().fold(true, |all, byte| all & byte.is_ascii_graphic());
+    if resolves_to_non_string(s) || !(is_word || s.chars().all(is_printable)) {
         write_double_quoted(out, s);
-    } else if is_plain_safe(s) {
+    } else if has_plain_ends(s) && (is_word || !(s.contains(": ") || s.contains(" #"))) {
         out.push_str(s);
     } else {
         out.push('\'');
@@ -189,8 +192,8 @@ fn write_double_quoted(out: &mut String, s: &str) {
     out.push('"');
 }
 
-/// Returns whether the string can be written without quotes.
-fn is_plain_safe(s: &str) -> bool {
+/// Returns whether a string without quotes may begin and end like this one.
+fn has_plain_ends(s: &str) -> bool {
     let mut chars = s.chars();
     let Some(first) = chars.next() else { return false };
     let second = chars.next();
@@ -198,26 +201,23 @@ fn is_plain_safe(s: &str) -> bool {
         return false;
     }
 
-    let starts_badly = match first {
-        '#' | ',' | '[' | ']' | '{' | '}' | '&' | '*' | '!' | '|' | '>' | '\'' | '"' | '%' | '@' | '`' => true,
-        '?' | ':' | '-' => second.is_none_or(|c| c == ' '),
-        _ => false,
-    };
-    !starts_badly && !s.contains(": ") && !s.contains(" #")
+    match first {
+        '#' | ',' | '[' | ']' | '{' | '}' | '&' | '*' | '!' | '|' | '>' | '\'' | '"' | '%' | '@' | '`' => false,
+        '?' | ':' | '-' => second.is_some_and(|c| c != ' '),
+        _ => true,
+    }
 }
 
 /// Whether a YAML 1.1 reader would take the plain text for something other than a string.
 fn resolves_to_non_string(s: &str) -> bool {
-    if s.is_empty() {
-        return true;
-    }
-
-    let words = [
-        "y", "Y", "yes", "Yes", "YES", "on", "On", "ON", "n", "N", "no", "No", "NO", "off", "Off", "OFF", "true",
+    const WORDS: &[&str] = &[
+        "", "y", "Y", "yes", "Yes", "YES", "on", "On", "ON", "n", "N", "no", "No", "NO", "off", "Off", "OFF", "true",
         "True", "TRUE", "false", "False", "FALSE", "~", "null", "Null", "NULL", ".nan", ".NaN", ".NAN", ".inf", ".Inf",
         ".INF", "+.inf", "+.Inf", "+.INF", "-.inf", "-.Inf", "-.INF", "<<", "=",
     ];
-    words.contains(&s) || is_number(s) || is_base60(s) || is_timestamp(s)
+    let may_be_numeric = matches!(s.as_bytes(), [b'0'..=b'9' | b'+' | b'-' | b'.' | b'_', ..]);
+    (s.len() <= "false".len() && WORDS.contains(&s))
+        || (may_be_numeric && (is_number(s) || is_base60(s) || is_timestamp(s)))
 }
 
 fn is_number(s: &str) -> bool {
@@ -302,6 +302,16 @@ enum KeyToken<'a> {
     Letter(&'a str),
 }
 
+/// Compares in the [`natural_order`], without most of the tokens that both keys begin with.
+fn compare_keys(a: &str, b: &str) -> Ordering {
+    let common = &a.as_bytes()[..common_prefix_len(a.as_bytes(), b.as_bytes())];
+    let start = common
+        .iter()
+        .rposition(|byte| byte.is_ascii() && !byte.is_ascii_digit())
+        .map_or(0, |last| last + 1);
+    natural_order(&a[start..]).cmp(natural_order(&b[start..]))
+}
+
 /// Returns the sort key of a mapping key. Like go-yaml, it compares runs of digits by their value. Unlike go-yaml's
 /// comparison, the order is total, without which sorting may panic.
 fn natural_order(mut key: &str) -> impl Iterator<Item = KeyToken<'_>> {
@@ -325,6 +335,9 @@ fn natural_order(mut key: &str) -> impl Iterator<Item = KeyToken<'_>> {
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
+
     use super::*;
     use crate::json;
 
@@ -417,5 +430,15 @@ mod tests {
             ["a", "a-", "a1", "a1b", "a1-", "a01", "a2", "a12", "a20", "a100", "a99999999999999999999", "aB", "ab"];
         let object = Value::Object(keys.iter().map(|key| (*key, Value::Null)).collect());
         assert_eq!(write(&object), keys.map(|key| format!("{key}: null\n")).concat());
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { cases: 2000, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+        #[test]
+        fn a_common_prefix_does_not_change_the_order(prefix in "[a0é1-]{0,3}", a in "[a0éè1-]{0,3}", b in "[a0éè1-]{0,3}") {
+            let (a, b) = (prefix.clone() + &a, prefix + &b);
+            assert_eq!(compare_keys(&a, &b), natural_order(&a).cmp(natural_order(&b)));
+        }
     }
 }
