@@ -145,7 +145,11 @@ async fn start_and_serve(
     }
 
     let cpu = app.overload.cpu.clone();
-    let _watchdog = Watchdog::start(tokio::runtime::Handle::current(), move |delay| cpu.record_delay(delay))
+    let report = move |delay| {
+        cpu.record_delay(delay);
+        cpu.is_short()
+    };
+    let _watchdog = Watchdog::start(tokio::runtime::Handle::current(), app.executor.bell.clone(), report)
         .map_err(ServeError::Watchdog)?;
     memory::configure(&app);
     app.cache.start();

@@ -27,6 +27,7 @@ use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 use account::Account;
 use pool::Pool;
 use shutdown::BlockingPolls;
+use watchdog::Bell;
 
 /// A body or stored object of this size takes about a millisecond to decode, validate and encode.
 pub const LARGE_INPUT_BYTES: usize = 32 << 10;
@@ -53,6 +54,7 @@ pub struct Executor {
     /// What is left of [`TOLERATED_MICROS`].
     tolerance: Semaphore,
     blocking_polls: BlockingPolls,
+    pub bell: Arc<Bell>,
 }
 
 /// Is told how long each poll of a task has taken.
@@ -119,6 +121,7 @@ impl Executor {
             pool: Pool::new(2 * threads_per_user),
             tolerance: Semaphore::new(TOLERATED_MICROS),
             blocking_polls: BlockingPolls::default(),
+            bell: Arc::default(),
         }
     }
 
@@ -228,6 +231,7 @@ impl Executor {
                     (work, task, progress) = Box::pin(self.poll_in_pool(account, work, task, meter.clone())).await
                 }
                 None => {
+                    self.bell.ring();
                     (task, progress) =
                         poll_fn(|cx| Poll::Ready(self.poll(&mut work, task, meter, Thread::Worker, cx))).await;
                     if progress.is_pending() {

@@ -8,6 +8,7 @@
 //! [`Reloading`] is the usual way to use it: a value that a thread keeps current.
 
 mod contents;
+mod scan;
 mod status;
 #[cfg(test)]
 mod tests;

@@ -4,8 +4,9 @@
 //! a long poll, no other worker takes over (tokio issue 4730). Spawning a task from outside the runtime wakes an idle
 //! worker, which then drives the sockets and timers. If no worker is idle, that task waits as long as any other.
 
-use std::convert::Infallible;
-use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
 use tokio::runtime::Handle;
@@ -15,32 +16,71 @@ use tokio::task::JoinHandle;
 pub const WORKERS_MIN: usize = 2;
 /// A stuck worker is noticed within two intervals.
 const INTERVAL: Duration = Duration::from_millis(20);
+/// The interval while no request is being worked on.
+const IDLE_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Tells the watchdog that a worker polls a request, so that it can sleep while none does.
+#[derive(Default)]
+pub struct Bell {
+    has_rung: AtomicBool,
+    watchdog: OnceLock<Thread>,
+}
+
+impl Bell {
+    #[inline]
+    pub(super) fn ring(&self) {
+        if !self.has_rung.load(Ordering::Relaxed)
+            && !self.has_rung.swap(true, Ordering::Relaxed)
+            && let Some(watchdog) = self.watchdog.get()
+        {
+            // This makes a system call only if the watchdog is parked.
+            watchdog.unpark();
+        }
+    }
+}
 
 /// Watches a runtime until it is dropped.
 pub struct Watchdog {
-    _stop: mpsc::Sender<Infallible>,
+    _running: Arc<()>,
 }
 
 impl Watchdog {
-    /// Calls `report` once per interval with the time that a task waits for a worker.
-    pub fn start(runtime: Handle, report: impl Fn(Duration) + Send + 'static) -> std::io::Result<Self> {
-        let (stop, stopped) = mpsc::channel();
-        std::thread::Builder::new().name("watchdog".to_owned()).spawn(move || {
+    /// Calls `report` once per interval with the time that a task waits for a worker. The watchdog does not sleep
+    /// while `report` returns true.
+    pub fn start(
+        runtime: Handle,
+        bell: Arc<Bell>,
+        report: impl Fn(Duration) -> bool + Send + 'static,
+    ) -> std::io::Result<Self> {
+        let running = Arc::new(());
+        let owner = Arc::downgrade(&running);
+        thread::Builder::new().name("watchdog".to_owned()).spawn(move || {
+            bell.watchdog.get_or_init(thread::current);
             let metrics = runtime.metrics();
             let mut counts = vec![0; metrics.num_workers()];
             let mut probes = Probes::default();
-            while stopped.recv_timeout(INTERVAL) == Err(RecvTimeoutError::Timeout) {
-                report(probes.delay());
+
+            while owner.strong_count() > 0 {
+                let mut is_idle = !bell.has_rung.swap(false, Ordering::Relaxed);
+                is_idle &= !report(probes.delay());
                 for (worker, last) in counts.iter_mut().enumerate() {
-                    // The count is even while the worker is not parked.
                     let count = metrics.worker_park_unpark_count(worker);
-                    if std::mem::replace(last, count) == count && count.is_multiple_of(2) {
+                    let is_parked = !count.is_multiple_of(2);
+                    if std::mem::replace(last, count) == count && !is_parked {
                         probes.spawn(&runtime);
                     }
+                    is_idle &= is_parked;
+                }
+
+                if is_idle {
+                    thread::park_timeout(IDLE_INTERVAL);
+                }
+                if !is_idle || bell.has_rung.load(Ordering::Relaxed) {
+                    thread::sleep(INTERVAL);
                 }
             }
         })?;
-        Ok(Watchdog { _stop: stop })
+        Ok(Watchdog { _running: running })
     }
 }
 
@@ -62,6 +102,8 @@ impl Probes {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::mpsc;
+
     use super::*;
 
     #[test]
@@ -69,7 +111,8 @@ mod tests {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).build().unwrap();
         let (report, delays) = mpsc::channel();
         let (release, released) = mpsc::channel::<()>();
-        let _watchdog = Watchdog::start(runtime.handle().clone(), move |delay| _ = report.send(delay)).unwrap();
+        let _watchdog =
+            Watchdog::start(runtime.handle().clone(), Arc::default(), move |delay| report.send(delay).is_err());
         runtime.spawn(async move { released.recv() });
         assert!(delays.iter().take(1000).any(|delay| delay > 3 * INTERVAL));
 
@@ -84,7 +127,7 @@ mod tests {
             .enable_all()
             .build();
         let runtime = runtime.unwrap();
-        let _watchdog = Watchdog::start(runtime.handle().clone(), drop).unwrap();
+        let _watchdog = Watchdog::start(runtime.handle().clone(), Arc::default(), |_| false).unwrap();
         let (fired, wait) = mpsc::channel();
 
         // The first timer wakes only the worker that drives the timers, and that worker then blocks.

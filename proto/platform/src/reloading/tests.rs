@@ -77,7 +77,8 @@ async fn content_that_only_one_poll_has_seen_is_not_applied() {
     let mut watch = Box::pin(attempts.watch(&files));
 
     fs::write(&file, "half").unwrap();
-    run_for(Duration::from_millis(750), &mut watch).await;
+    files.group.differs.notify_one();
+    run_for(Duration::from_millis(250), &mut watch).await;
     fs::write(&file, "whole").unwrap();
     run_for(MINUTE, &mut watch).await;
 
@@ -126,4 +127,14 @@ async fn a_shared_value_follows_its_file_and_outlasts_it() {
     drop(value);
     let error = shared.get_or_load("key", load).unwrap_err().to_string();
     assert!(error.contains("No such file"), "{error}");
+}
+
+#[tokio::test]
+async fn the_scan_reports_a_change() {
+    let file = file_with("old");
+    let files = WatchedFiles::new("test", [file.path()]);
+    scan::add(&files.group);
+
+    fs::write(&file, "new").unwrap();
+    timeout(MINUTE, files.group.differs.notified()).await.unwrap();
 }

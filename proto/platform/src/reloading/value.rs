@@ -32,7 +32,7 @@ impl<T: Send + Sync + 'static> Reloading<T> {
             return Ok(Self::fixed(value));
         }
 
-        let path = files.source.path().to_owned();
+        let path = files.group.source.path().to_owned();
         let (sender, values) = watch::channel(value);
         let follow = async move {
             let reload = |contents: Contents| {

@@ -2,14 +2,19 @@
 
 use std::path::{Path, PathBuf};
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::{sleep, timeout};
 
 use super::contents::{Contents, ReadError, Source};
+use super::scan::{self, Group, POLL_INTERVAL};
 use super::status::Status;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// A group also reads its files by itself, because the scan may hang on another group's disk.
+const OWN_POLL_INTERVAL: Duration = Duration::from_secs(10);
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Why new content was not applied.
@@ -43,10 +48,8 @@ impl From<ReadError> for ReloadError {
 pub struct WatchedFiles {
     /// What the files hold, such as `client CA`.
     subject: &'static str,
-    pub(super) source: Source,
+    pub(super) group: Arc<Group>,
     pub(super) can_change: bool,
-    /// What was last loaded or rejected.
-    handled: Mutex<Contents>,
 }
 
 impl WatchedFiles {
@@ -60,17 +63,18 @@ impl WatchedFiles {
     }
 
     fn read(subject: &'static str, source: Source) -> Self {
-        WatchedFiles {
-            subject,
-            can_change: source.can_change(),
+        let can_change = source.can_change();
+        let group = Arc::new(Group {
             handled: Mutex::new(source.read()),
             source,
-        }
+            differs: Notify::new(),
+        });
+        WatchedFiles { subject, group, can_change }
     }
 
     /// Returns the contents to load at startup.
     pub fn contents(&self) -> Contents {
-        self.handled.lock().clone()
+        self.group.handled.lock().clone()
     }
 
     /// Calls `apply` with each new content, and cancels it for a newer one. If it fails, it must leave the previous
@@ -83,7 +87,8 @@ impl WatchedFiles {
             return std::future::pending().await;
         }
 
-        let status = Status::new(self.subject, self.source.path());
+        scan::add(&self.group);
+        let status = Status::new(self.subject, self.group.source.path());
         let mut contents = self.changed().await;
         loop {
             let mut changed = pin!(self.changed());
@@ -97,20 +102,24 @@ impl WatchedFiles {
     /// Waits for new content that two polls in a row have seen. The first half of a file that is being rewritten can be
     /// valid, and lack the rules that restrict it.
     async fn changed(&self) -> Contents {
+        let Group { source, handled, differs } = &*self.group;
         let mut previous = None;
         loop {
-            tokio::time::sleep(POLL_INTERVAL).await;
-            let contents = self.source.read();
+            match previous {
+                Some(_) => sleep(POLL_INTERVAL).await,
+                None => _ = timeout(OWN_POLL_INTERVAL, differs.notified()).await,
+            }
+            let contents = source.read();
             if contents.is_unknown() {
                 continue;
             }
 
-            let mut handled = self.handled.lock();
+            let mut handled = handled.lock();
             if contents != *handled && previous.as_ref() == Some(&contents) {
                 handled.clone_from(&contents);
                 return contents;
             }
-            previous = Some(contents);
+            previous = (contents != *handled).then_some(contents);
         }
     }
 }
@@ -126,6 +135,6 @@ where
             Err(ReloadError::Invalid(error)) => return status.record_failure(&error),
             Err(ReloadError::Transient(error)) => status.record_failure(&error),
         }
-        tokio::time::sleep(RETRY_INTERVAL).await;
+        sleep(RETRY_INTERVAL).await;
     }
 }
