@@ -11,7 +11,7 @@ from peer import APISERVER, Peer
 from production.flags import production_flags
 from production.objects import configure_cluster
 from production.webhooks import running_webhooks
-from servers import Cluster, OwnServer, run
+from servers import KUORUM, Cluster, OwnServer, run
 from testbed import Processes
 
 EVENT_TTL_SECONDS = 5
@@ -49,10 +49,11 @@ def profile(directory: Path) -> list[str]:
 
 
 @contextmanager
-def running_control_plane(system: str) -> Iterator[ControlPlane]:
+def running_control_plane(system: str, binary: Path = KUORUM) -> Iterator[ControlPlane]:
     os.environ["KUORUM_AUTO_COMPACTION_RETENTION"] = RETENTION
     with ExitStack() as stack:
-        server = stack.enter_context(Peer(profile=profile) if system == "peer" else Cluster(profile=profile))
+        server = Peer(profile=profile) if system == "peer" else Cluster(profile=profile, binary=binary)
+        stack.enter_context(server)
         webhooks_url = stack.enter_context(running_webhooks(server.directory / "pki"))
         configure_cluster(server, webhooks_url)
 

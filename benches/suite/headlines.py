@@ -25,6 +25,18 @@ HEADLINES = {
     for name, (step, row) in COMPARISONS.items()
     for side, column in COLUMNS.items()
 } | {"failover.median": Headline("failover", "SIGKILL", "median")}
+# Nothing quotes these ratios, but the manual gives their ranges.
+READS = [
+    f"{verb} the {objects}, {media}"
+    for objects in ("Pods", "ConfigMaps")
+    for verb in ("list", "stream")
+    for media in ("JSON", "protobuf")
+]
+WRITES = ["patch a Pod with ten informers, 100 /s", "create a Pod", "create a ConfigMap"]
+HEADLINES |= {
+    f"scalability.{row}": Headline("scalability", row, "ratio")
+    for row in (*WRITES, *READS, *(f"{read}: client" for read in READS))
+}
 UNITS = {"µs": 1e-6, "ms": 1e-3, "s": 1, "MB": 1, "×": 1}
 
 

@@ -56,6 +56,7 @@ SIZE_TOOLS = ["kuorum-etcd-snapshot", *ETCD_TOOLS, *COMPONENTS]
 STEPS = {
     "start": Step(benchmark("start"), [*SERVERS]),
     "production": Step(benchmark("measure --production --peer --rows traffic"), BESIDE_PEER),
+    "scalability": Step(benchmark("scalability --peer"), [*SERVERS]),
     "pod-cpu": Step(benchmark("pod-cpu --peer"), [*SERVERS, *COMPONENTS]),
     "crds": Step(lambda runner: runner.benchmark("crds", runner.options.crds), [*SERVERS, "--crds"]),
     "failover": Step(reliability.failover, ["kuorum", "torture"]),
