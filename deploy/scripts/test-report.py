@@ -24,7 +24,8 @@ def skip_reasons(test: ElementTree.Element) -> list[str]:
 
 
 def error_lines(test: ElementTree.Element) -> list[str]:
-    lines = [line[:300] for line in test.findtext("system-err", "").splitlines() if line.strip()]
+    error = re.split("(?i)stack backtrace:", test.findtext("system-err", ""))[0]
+    lines = [line[:300] for line in error.splitlines() if line.strip()]
     return lines if len(lines) <= 2 * ERROR_LINES else [*lines[:ERROR_LINES], "…", *lines[-ERROR_LINES:]]
 
 

@@ -14,7 +14,7 @@ const HASH_BITS: u32 = 13;
 /// The step grows by one byte for so many bytes without a match.
 const BYTES_PER_STEP: usize = 128;
 /// With larger steps, the end of dense data could go unnoticed for long.
-const STEP_MAX: usize = 512;
+const STEP_MAX: usize = 256;
 /// After so many bytes without a match, the data counts as dense. Go's encoder also stores values from about this size.
 const DENSE_BYTES: usize = 4 << 10;
 
@@ -125,8 +125,8 @@ impl Search {
             let at = self.next;
             let wanted = prefix(window, at)?;
             let position = self.offset.wrapping_add(at as u16);
-            let slot = hash(wanted);
-            let indexed = position.wrapping_sub(std::mem::replace(&mut self.positions[slot], position));
+            let previous = std::mem::replace(&mut self.positions[hash(wanted)], position);
+            let indexed = position.wrapping_sub(previous);
             for distance in [self.last_distance, indexed.into()] {
                 if prefix(window, at.wrapping_sub(distance)) == Some(wanted) && (1..=DISTANCE_MAX).contains(&distance) {
                     self.last_distance = distance;
@@ -134,9 +134,9 @@ impl Search {
                 }
             }
 
-            // Equal steps could fall between those of the previous object forever.
-            let step = STEP_MAX.min(self.unmatched / BYTES_PER_STEP);
-            let step = 1 + step - (slot & 15).min(step / 4);
+            // Steps of a regular length could fall between those in the previous object forever.
+            let mean_step = STEP_MAX.min(self.unmatched / BYTES_PER_STEP);
+            let step = 1 + ((2 * mean_step * hash(wanted ^ self.unmatched as u64)) >> HASH_BITS);
             self.next += step;
             self.unmatched += step;
         }
