@@ -81,8 +81,10 @@ impl ProtobufList {
         self.head.len() + self.items.unshared_bytes()
     }
 
-    /// Returns the body: a single buffer if it is small, otherwise streamed in parts.
-    pub fn into_body(mut self) -> Body {
+    /// Returns the body: a single buffer if it is small, otherwise streamed in parts. One that `is_compressed` later
+    /// gains nothing from sharing.
+    pub fn into_body(mut self, is_compressed: bool) -> Body {
+        self.is_shared &= !is_compressed;
         if self.bytes <= CHUNK_BYTES {
             return Body::full(self.next_part(usize::MAX).map_or_else(Bytes::new, BodyPart::into_bytes));
         }

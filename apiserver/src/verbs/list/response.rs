@@ -86,7 +86,8 @@ impl LaterPages {
 fn encode(request: &ResourceRequest<'_>, renderer: Renderer, page: Page) -> Response {
     let meta = page.meta();
     let Page { items, mut holds, .. } = page;
-    let is_dense = accepts_gzip(request.headers) && renderer.view() == View::Object && items.are_dense();
+    let may_compress = accepts_gzip(request.headers);
+    let is_dense = may_compress && renderer.view() == View::Object && items.are_dense();
     let list = ListEncoder::new(renderer, items, meta);
 
     let accept = &request.accept;
@@ -94,7 +95,7 @@ fn encode(request: &ResourceRequest<'_>, renderer: Renderer, page: Page) -> Resp
         Format::Json if !accept.pretty => (0, list.into_body()),
         Format::Protobuf => {
             let list = list.into_protobuf();
-            (list.unshared_bytes(), list.into_body())
+            (list.unshared_bytes(), list.into_body(may_compress && !is_dense))
         }
         // An audit event needs the list as compact JSON, from which the response is then converted.
         _ if list.is_empty() || audit::wants_response_object() => {
